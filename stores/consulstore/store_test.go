@@ -1,8 +1,10 @@
 package consulstore_test
 
 import (
+	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -258,7 +260,18 @@ type consistencyChecker struct {
 }
 
 func (s *consistencyChecker) RoundTrip(r *http.Request) (*http.Response, error) {
-	reads := r.URL.Path == "/v1/txn" || strings.HasPrefix(r.URL.Path, "/v1/kv/") && r.Method == http.MethodGet
+	reads := strings.HasPrefix(r.URL.Path, "/v1/kv/") && r.Method == http.MethodGet
+	if r.URL.Path == "/v1/txn" { // a transaction that writes goes through Raft and has no consistency mode
+		var ops api.TxnOps
+		body, err := r.GetBody()
+		if err == nil {
+			err = json.NewDecoder(body).Decode(&ops)
+		}
+		if err != nil {
+			return nil, err
+		}
+		reads = !slices.ContainsFunc(ops, func(op *api.TxnOp) bool { return op.KV.Verb == api.KVSet })
+	}
 	if _, ok := r.URL.Query()["consistent"]; reads && !ok {
 		s.t.Errorf("%s %s does not request a consistent read", r.Method, r.URL.Path)
 	}

@@ -111,7 +111,7 @@ func (s *Store) execute(ctx context.Context, txns ...*txn) error {
 		var ok bool
 		var response *api.TxnResponse
 		err := s.txnSlots.do(ctx, func() (err error) {
-			ok, response, _, err = s.client.Txn().Txn(m.ops, s.query(ctx))
+			ok, response, err = s.send(ctx, m.kind, m.ops)
 			return s.checkAgent(err)
 		})
 		if err != nil {
