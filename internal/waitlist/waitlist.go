@@ -92,7 +92,7 @@ func Parse(text string) (l List, err error) {
 const maxMicros = math.MaxInt64 / int64(time.Microsecond)
 
 func parse(line string) (w Waiter, ok bool) {
-	f := strings.Split(line, " ")
+	f := slices.AppendSeq(make([]string, 0, 9), strings.SplitSeq(line, " ")) // unlike Split, this does not allocate
 	if len(f) < 8 || len(f) > 9 || len(f[0]) != 2*len(w.Owner.ID) {
 		return w, false
 	}
@@ -140,14 +140,20 @@ func (l List) Index(id core.ID) int {
 	return -1
 }
 
-// Without returns the list without the owners for whom gone returns true.
-func (l List) Without(gone func([16]byte) bool) (all List) {
-	for i, w := range l {
-		if !gone(w.Owner.ID) {
-			all = append(slices.Grow(all, len(l)-i), w)
-		}
+// Without returns the list without the owners for whom gone returns true. The result may share
+// its elements with l.
+func (l List) Without(gone func([16]byte) bool) List {
+	isGone := func(w Waiter) bool { return gone(w.Owner.ID) }
+	for len(l) > 0 && isGone(l[0]) { // waiters usually leave at either end, which needs no copy
+		l = l[1:]
 	}
-	return all
+	for len(l) > 0 && isGone(l[len(l)-1]) {
+		l = l[:len(l)-1]
+	}
+	if slices.ContainsFunc(l, isGone) {
+		return slices.DeleteFunc(slices.Clone(l), isGone)
+	}
+	return slices.Clip(l)
 }
 
 // Sort puts the waiters in the order in which they are served.
