@@ -375,13 +375,14 @@ func (c *call) backOff(ctx context.Context, p *plan, took time.Duration) (giveUp
 	switch {
 	case c.waits() && entry == nil, entry != nil && entry.Turn == waitlist.None && (p.joins || c.leaves(p)):
 		// No other client is waiting for this call, and each failed attempt is a Raft write that delays
-		// the holder. The slowest attempt indicates how many clients are competing.
+		// the holder. The duration of an attempt indicates how many clients are competing.
 		c.Race.End()
-		longest := min(c.slowest<<min(c.conflicts+1, 5), spare/2)
-		if c.Verb == request.Release { // leave before the entry reaches the front and blocks the queue
-			longest = min(longest, 2*took*time.Duration(p.before.queue.Index(own)))
+		longest := took << min(c.conflicts, 3) // most waiters can use the inbox, where conflicts are rare
+		if c.Verb == request.Release {
+			// Leave before the entry reaches the front and blocks the queue.
+			longest = min(c.slowest<<min(c.conflicts+1, 5), 2*took*time.Duration(p.before.queue.Index(own)))
 		}
-		_ = sleep(ctx, rand.N(max(longest, 1)))
+		_ = sleep(ctx, rand.N(max(min(longest, spare/2), 1)))
 		took = 0
 	case c.Verb == request.Release: // others are waiting for it
 		took = 0

@@ -3,6 +3,7 @@ package consulstore_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -102,6 +103,35 @@ func TestHandoverDoesNotDelayJoining(t *testing.T) {
 		t.Errorf("joining the queue took %d transactions, want 1", transactions)
 	}
 	l.drain()
+}
+
+// TestRetryingWaiterJoinsABusyQueue lets a long queue form during a waiter's first transaction, and
+// passes the lock on during each later one. The waiter's original place is at the front, where it
+// would lose every race.
+func TestRetryingWaiterJoinsABusyQueue(t *testing.T) {
+	l := newBusyLock(t, 0)
+	s, transactions := l.newClient(), 0
+	s.AfterRead(func() {
+		if transactions++; transactions > 1 {
+			l.pass()
+			return
+		}
+		for range 20 {
+			later := l.waiter(l.newClient())
+			later.request.Ticket += int64(frozenTime)
+			l.acquire(later)
+		}
+	})
+	r := l.waiter(s).request
+	r.Ticket = 0
+	_, err := s.Acquire(t.Context(), r)
+	refused, ok := errors.AsType[*quorum.RefusedError](err)
+	if !ok || refused.Ticket == 0 || transactions != 2 {
+		t.Fatalf("Acquire = %v after %d transactions, want a place in the queue after 2", err, transactions)
+	}
+	if refused.Rank >= 10 {
+		t.Errorf("rank = %d, want one in the first half of the queue", refused.Rank)
+	}
 }
 
 // TestWaiterSkipsInboxIfQueueAdvancedSinceRead lets the queue advance between a waiter's read and

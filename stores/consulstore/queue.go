@@ -37,15 +37,24 @@ import (
 // waits reports whether the owner of the call waits in the queue.
 func (c *call) waits() bool { return c.Verb == request.Acquire && request.Queued(c.Request) }
 
+// busyFront is the number of waiters at the front of a long queue that a retrying call does not
+// overtake. Only a write of the queue could put it among them, and that loses against almost every
+// handover. If it succeeded, it would revoke a turn.
+const busyFront = 6
+
 // arrivalTime adjusts the decision time of a call that needs a ticket, because the model uses that
-// time as the ticket. It is higher than the tickets of the waiters that the call first read, and
-// stays the same after a conflict, so that a waiter does not lose its place while it retries.
+// time as the ticket. It is higher than the tickets of the waiters that the call first read. After
+// a conflict the waiter keeps its place, unless that place is within the busyFront.
 func (c *call) arrivalTime(snap *snapshot, now model.Time) model.Time {
 	if !c.waits() || c.Request.Ticket != 0 {
 		return now
 	}
-	if c.conflicts == 0 {
-		c.arrival = max(now, model.Time(snap.queue.Last(core.ID(c.Request.Owner.ID))+1))
+	own := core.ID(c.Request.Owner.ID)
+	switch queue := snap.queue; {
+	case c.conflicts == 0:
+		c.arrival = max(now, model.Time(queue.Last(own)+1))
+	case len(queue) >= busyFront && !queue.Has(own) && snap.hasAnchor(queue[:busyFront]):
+		c.arrival = max(c.arrival, model.Time(queue[busyFront-1].Ticket+1))
 	}
 	return c.arrival
 }
