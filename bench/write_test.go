@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/go-analyze/charts"
+
+	"github.com/quorumlock/quorum/bench/internal/blocks"
 )
 
 // pages are the files that contain generated tables.
@@ -35,28 +37,13 @@ func (r *report) write(results string, pages ...string) error {
 		}
 		out := string(text)
 		for name, block := range r.blocks {
-			out = splice(out, name, block)
+			out = blocks.Replace(out, name, block)
 		}
 		if err := os.WriteFile(page, []byte(out), 0o644); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// splice replaces the text between a block's markers. A page without them is returned unchanged.
-func splice(page, block, text string) string {
-	const end = "<!-- /bench -->"
-	mark := "<!-- bench: " + block + " -->\n"
-	before, rest, found := strings.Cut(page, mark)
-	if !found {
-		return page
-	}
-	_, after, found := strings.Cut(rest, end)
-	if !found {
-		return page
-	}
-	return before + mark + "\n" + strings.TrimSpace(text) + "\n\n" + end + after
 }
 
 // machine describes the hardware and the toolchain.

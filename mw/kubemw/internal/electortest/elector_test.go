@@ -1,4 +1,4 @@
-package kubemw_test
+package electortest
 
 import (
 	"context"
