@@ -53,7 +53,7 @@ type Store struct {
 	Name     string
 	Old, New bool // whether it is in the old and in the new set
 	Stage    core.ChangeStage
-	Foreign  bool  // it serves a third set
+	Foreign  bool  // it belongs to a set that is not part of this change
 	Behind   bool  // the change went on without it
 	Err      error // why its stage is unknown
 }
@@ -172,7 +172,8 @@ func (c *change) result() Result {
 	return r
 }
 
-// failure explains why the change cannot continue. foreign lists the stores that serve a third set.
+// failure explains why the change cannot continue. foreign lists the stores that belong to an
+// unrelated set.
 func (c *change) failure(foreign string) error {
 	switch {
 	case foreign == "":

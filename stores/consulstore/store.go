@@ -220,15 +220,16 @@ const (
 )
 
 // Prefix sets the prefix of all keys. The default is "quorum". It must consist of 1 to 128
-// letters, digits, dots, dashes, underscores and inner slashes. Locks under different prefixes are
-// independent.
+// letters, digits, dots, dashes, underscores and slashes, and must not start or end with a slash.
+// Locks under different prefixes are independent.
 func Prefix(prefix string) Option {
 	return func(s *Store) error {
 		const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_/"
 		segments := strings.Split(prefix, "/")
 		for _, segment := range segments {
 			if len(prefix) > 128 || strings.Trim(segment, ".") == "" || strings.Trim(segment, letters) != "" {
-				return fmt.Errorf("%w: Prefix(%q): must consist of 1 to 128 letters, digits, dots, dashes, underscores and inner slashes",
+				return fmt.Errorf("%w: Prefix(%q): must consist of 1 to 128 letters, digits, dots, dashes, underscores and slashes, "+
+					"and must not start or end with a slash",
 					quorum.ErrInvalidOption, prefix)
 			}
 		}
