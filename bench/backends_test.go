@@ -75,7 +75,7 @@ func workloads(b *testing.B, s *servers, rows []row, contenders int, report func
 			report(workload, measure())
 		})
 	}
-	run("one client", func() *setting { return s.uncontended(rows, 1, false, planned(15, 200*time.Millisecond)) })
+	run("one client", func() *setting { return s.uncontended(rows, 1, false, planned(45, 200*time.Millisecond)) })
 	run("128 goroutines", func() *setting { return s.uncontended(rows, 128, false, planned(5, 600*time.Millisecond)) })
 	run(fmt.Sprint(contenders, " clients on one key"), func() *setting { return s.contended(rows, contenders, planned(3, 2*time.Second)) })
 }
