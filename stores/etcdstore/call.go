@@ -18,8 +18,9 @@ import (
 
 // call executes one request. It reads the record and the lock's keys, lets the model
 // decide, and writes the result in a transaction that compares everything that the
-// decision was based on. On a conflict the transaction reads instead, and the model
-// decides again. The first read is skipped if the state is remembered or predicted.
+// decision was based on. After a conflict the model decides again, on the state from
+// the transaction's else branch or from a new read. The first read is skipped if the
+// state is remembered or predicted.
 type call struct {
 	*Store
 	req           core.Request
@@ -177,7 +178,7 @@ func (c *call) commit(ctx context.Context, p *plan, known checkpoint) (next *sna
 		return nil, false, err
 	case err == nil && !reply.Succeeded:
 		c.returnLease(p, leases.vote)
-		if len(reply.Responses) > 0 { // see transactBatched
+		if len(reply.Responses) > 0 { // see sendTxn and transactBatched
 			next, err = c.parse(c.req.Key, reply)
 		}
 		return next, false, err
@@ -307,7 +308,12 @@ func (c *call) send(ctx context.Context, p *plan, l planLeases) (reply *clientv3
 //   - requests of readers, which would queue up, since a batch holds each lock once.
 func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (*clientv3.TxnResponse, error) {
 	writes := c.writes(p, l)
-	t := txn{c.compares(p), append(writes, c.readsAfter(p)...), c.reads(p.req.Key)}
+	t := txn{compares: c.compares(p), then: append(writes, c.readsAfter(p)...)}
+	// On an uncontended lock, conflicts are too rare to justify the else branch, which enlarges the
+	// Raft entry.
+	if !p.before.uncontended {
+		t.otherwise = c.reads(p.req.Key)
+	}
 	if len(writes) == 0 || p.record != nil || p.req.Mode == core.Shared {
 		return c.transact(ctx, t)
 	}

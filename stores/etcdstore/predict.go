@@ -17,7 +17,7 @@ const maxPredictions = 10_000
 // predictor lets an acquisition skip its read. It predicts that a lock is as this
 // client left it, or that an unfamiliar lock has no keys at all. The transaction
 // verifies the prediction, so a wrong one affects only performance: it costs a Raft
-// entry instead of a read. A prediction is therefore used only if the previous one
+// entry in addition to the read. A prediction is therefore used only if the previous one
 // was right.
 type predictor struct {
 	record atomic.Pointer[recordState] // as last read or written
@@ -52,7 +52,7 @@ func (m *predictor) predict(name string) (prediction, *snapshot) {
 	if !p.free || !p.trusted || record == nil || record.record.Standing != model.Voting {
 		return p, nil
 	}
-	snap := &snapshot{recordState: *record, source: predicted}
+	snap := &snapshot{recordState: *record, source: predicted, uncontended: true}
 	if p.count != "" {
 		c, _ := parseCounter([]byte(p.count)) // this client formatted it
 		snap.entries, snap.name.Known = map[string]entry{countLeaf: {text: p.count}}, true

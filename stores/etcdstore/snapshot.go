@@ -26,6 +26,8 @@ type snapshot struct {
 	held     bool             // according to the counter
 	waiters  waitlist.List    // from all keys, in order
 	entries  map[string]entry // by key, without the lock's prefix
+
+	uncontended bool // the snapshot is a prediction, or derives from one that a transaction confirmed
 }
 
 // recordState is the part of a snapshot that all locks share.
