@@ -1,7 +1,6 @@
 package consulstore
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -297,7 +296,7 @@ func (c *call) planRecord(ctx context.Context, p *plan, rec *model.Record, begin
 	case rec.Standing != model.Voting:
 		return nil // a release, or a request of another set, leaves the record unchanged
 	}
-	if p.before.recordIndex > 0 && bytes.Equal(encode(v), encode(p.before.record)) {
+	if p.before.recordIndex > 0 && v.equal(&p.before.record) {
 		return nil
 	}
 	p.after.record = v
