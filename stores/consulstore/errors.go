@@ -55,8 +55,8 @@ func explain(err error) (_ error, noEffect bool) {
 }
 
 // throttled reports whether the agent rejected a connection with status 429, without reading
-// the request. Consul's client reports only the body for a transaction, and only the status
-// for a session renewal. If the rejection arrives before the request is written, net/http
+// the request. Consul's client reports only the body for a read transaction, and only the
+// status for a session renewal. If the rejection arrives before the request is written, net/http
 // reports neither.
 func throttled(err error) bool {
 	return err != nil && (strings.Contains(err.Error(), "too many concurrent connections") ||
@@ -64,14 +64,14 @@ func throttled(err error) bool {
 		strings.HasSuffix(err.Error(), "readLoopPeekFailLocked: %!w(<nil>)"))
 }
 
-// unavailable reports whether the agent, or a proxy in front of it, responded with a server
-// error. Consul's client omits the status for a transaction, so every response counts that is
-// not a known rejection of the request itself.
+// unavailable reports whether the agent, or a proxy in front of it, responded with an error other
+// than a known rejection of the request itself. Consul's client omits the status for a read
+// transaction.
 func unavailable(err error) bool {
 	if _, noEffect := explain(err); err == nil || noEffect {
 		return false
 	}
-	return strings.HasPrefix(err.Error(), "Failed request: ") || strings.HasPrefix(err.Error(), "Unexpected response code: 5")
+	return strings.HasPrefix(err.Error(), "Failed request: ") || strings.HasPrefix(err.Error(), "Unexpected response code: ")
 }
 
 // denied reports whether the ACL token lacks a required permission.
