@@ -74,10 +74,10 @@ type ChangeStore struct {
 // If a store of the new set does not, the others proceed and the error names it; clients update
 // that store when it returns.
 //
-// The error matches [ErrMismatch] if a store serves a third set, [ErrUnsupported] if a store does
-// not implement [Membership] and [HighWater], and both [ErrNoQuorum] and the context's error if
-// too few stores responded before ctx was done. The report is nil only if the change was rejected
-// before it started.
+// The error matches [ErrMismatch] if a store belongs to a set that is not part of this change,
+// [ErrUnsupported] if a store does not implement [Membership] and [HighWater], and both
+// [ErrNoQuorum] and the context's error if too few stores responded before ctx was done. The
+// report is nil only if the change was rejected before it started.
 //
 // A server that is in both sets must have the same name in both. Do not start clients of the new
 // set before ChangeOpened. Before reusing or erasing the old stores, stop their clients or shut

@@ -377,7 +377,8 @@ func (c *call) backOff(ctx context.Context, p *plan, took time.Duration) (giveUp
 		// No other client is waiting for this call, and each failed attempt is a Raft write that delays
 		// the holder. The duration of an attempt indicates how many clients are competing.
 		c.Race.End()
-		longest := took << min(c.conflicts, 3) // most waiters can use the inbox, where conflicts are rare
+		// A short pause suffices, because most waiters retry through the inbox.
+		longest := took << min(c.conflicts, 3)
 		if c.Verb == request.Release {
 			// Leave before the entry reaches the front and blocks the queue.
 			longest = min(c.slowest<<min(c.conflicts+1, 5), 2*took*time.Duration(p.before.queue.Index(own)))

@@ -38,13 +38,13 @@ import (
 func (c *call) waits() bool { return c.Verb == request.Acquire && request.Queued(c.Request) }
 
 // busyFront is the number of waiters at the front of a long queue that a retrying call does not
-// overtake. Only a write of the queue could put it among them, and that loses against almost every
-// handover. If it succeeded, it would revoke a turn.
+// overtake. Joining among them requires rewriting the queue, which conflicts with almost every
+// handover and could revoke another waiter's turn.
 const busyFront = 6
 
 // arrivalTime adjusts the decision time of a call that needs a ticket, because the model uses that
 // time as the ticket. It is higher than the tickets of the waiters that the call first read. After
-// a conflict the waiter keeps its place, unless that place is within the busyFront.
+// a conflict the waiter keeps its place, unless that place is among the first busyFront waiters.
 func (c *call) arrivalTime(snap *snapshot, now model.Time) model.Time {
 	if !c.waits() || c.Request.Ticket != 0 {
 		return now

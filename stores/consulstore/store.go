@@ -220,8 +220,8 @@ const (
 )
 
 // Prefix sets the prefix of all keys. The default is "quorum". It must consist of 1 to 128
-// letters, digits, dots, dashes, underscores and slashes, and must not start or end with a slash.
-// Locks under different prefixes are independent.
+// letters, digits, dots, dashes, underscores and slashes. No slash-separated segment may be empty
+// or consist only of dots. Locks under different prefixes are independent.
 func Prefix(prefix string) Option {
 	return func(s *Store) error {
 		const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_/"
@@ -229,7 +229,7 @@ func Prefix(prefix string) Option {
 		for _, segment := range segments {
 			if len(prefix) > 128 || strings.Trim(segment, ".") == "" || strings.Trim(segment, letters) != "" {
 				return fmt.Errorf("%w: Prefix(%q): must consist of 1 to 128 letters, digits, dots, dashes, underscores and slashes, "+
-					"and must not start or end with a slash",
+					"and no slash-separated segment may be empty or consist only of dots",
 					quorum.ErrInvalidOption, prefix)
 			}
 		}
