@@ -9,7 +9,6 @@ package kubemw
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/mw/kubemw/internal/candidate"
 )
 
 // LeaderLock returns a lock on key for a single client-go [leaderelection.LeaderElector], as also
@@ -33,55 +33,47 @@ import (
 //
 // [leaderelection.LeaderElector]: https://pkg.go.dev/k8s.io/client-go/tools/leaderelection
 func LeaderLock(locks *quorum.Locker, key, identity string) resourcelock.Interface {
-	return &leaderLock{locks: locks, key: key, identity: identity}
+	return &leaderLock{candidate: candidate.Candidate{Locks: locks, Key: key, Identity: identity}}
 }
 
 // leaderLock is not safe for concurrent use; the elector calls it sequentially.
 type leaderLock struct {
-	locks         *quorum.Locker
-	key, identity string
-
-	lease  *quorum.Lease // the most recent lease, or nil
-	record resourcelock.LeaderElectionRecord
-	leads  bool // true between the elector's events for starting and stopping to lead
+	candidate candidate.Candidate
+	record    resourcelock.LeaderElectionRecord // as the elector last wrote it
 }
 
 // Get returns the current leader.
 func (l *leaderLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
-	lost := l.lease.Err()
-	if lost == nil {
+	leader, err := l.candidate.Leader(ctx)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case leader == nil:
+		return nil, nil, apierrors.NewNotFound(schema.GroupResource{Resource: "lock"}, l.candidate.Key)
+	case leader.Self:
 		record := l.record
 		return &record, []byte(record.RenewTime.String()), nil
 	}
-	if l.leads { // another replica may have led in the meantime, so this term is over
-		return nil, nil, lost
-	}
-	leader, err := l.locks.Leader(ctx, l.key)
-	if errors.Is(err, quorum.ErrNotHeld) {
-		return nil, nil, apierrors.NewNotFound(schema.GroupResource{Resource: "lock"}, l.key)
-	} else if err != nil {
-		return nil, nil, err
-	}
 	// Only the stores may expire this lease, never the elector's clock.
-	return &resourcelock.LeaderElectionRecord{HolderIdentity: leader, LeaseDurationSeconds: math.MaxInt32}, []byte(leader), nil
+	record := resourcelock.LeaderElectionRecord{HolderIdentity: leader.Identity, LeaseDurationSeconds: math.MaxInt32}
+	return &record, []byte(leader.Identity), nil
 }
 
 // Create acquires the lock after Get found it free.
 func (l *leaderLock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	lease, err := l.locks.TryAcquire(ctx, l.key, quorum.TTL(duration(record)), quorum.NoRenew(), quorum.Label(l.identity))
-	if err != nil {
+	if err := l.candidate.Acquire(ctx, duration(record)); err != nil {
 		return err
 	}
-	l.lease, l.record = lease, record
+	l.record = record
 	return nil
 }
 
 // Update extends the lease, or releases it if the record has no holder.
 func (l *leaderLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
 	if record.HolderIdentity == "" {
-		return l.lease.Release(ctx)
+		return l.candidate.Release(ctx)
 	}
-	if err := l.lease.Extend(ctx, duration(record)); err != nil {
+	if err := l.candidate.Extend(ctx, duration(record)); err != nil {
 		return err
 	}
 	l.record = record
@@ -93,8 +85,8 @@ func duration(record resourcelock.LeaderElectionRecord) time.Duration {
 }
 
 // RecordEvent tracks the start and end of the elector's term.
-func (l *leaderLock) RecordEvent(event string) { l.leads = event == "became leader" }
+func (l *leaderLock) RecordEvent(event string) { l.candidate.Leads = event == "became leader" }
 
-func (l *leaderLock) Identity() string { return l.identity }
+func (l *leaderLock) Identity() string { return l.candidate.Identity }
 
-func (l *leaderLock) Describe() string { return fmt.Sprintf("quorum lock %q", l.key) }
+func (l *leaderLock) Describe() string { return fmt.Sprintf("quorum lock %q", l.candidate.Key) }

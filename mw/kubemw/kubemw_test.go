@@ -3,87 +3,150 @@ package kubemw_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/client-go/tools/leaderelection/resourcelock"
+	"github.com/go-logr/logr"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/klog/v2"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/mw/kubemw"
 	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
 )
 
-const leaseDuration = 15 * time.Second
-
-func record(holder string) resourcelock.LeaderElectionRecord {
-	return resourcelock.LeaderElectionRecord{HolderIdentity: holder, LeaseDurationSeconds: int(leaseDuration.Seconds())}
+// term is a period in which a replica was the leader.
+type term struct {
+	who        string
+	began, end time.Time // end is zero while it leads
 }
 
-// withLeader runs f in virtual time with the locks of two replicas, of which a leads.
-func withLeader(t *testing.T, f func(t *testing.T, a, b resourcelock.Interface)) {
+// operator is a set of replicas that share one store, each through a separate fault-injecting
+// wrapper that represents its network.
+type operator struct {
+	t      *testing.T
+	shared quorum.Store
+	mu     sync.Mutex
+	terms  []term
+	seen   map[string]string // the leader, as each replica knows it
+}
+
+// replica starts a replica with the default Kubernetes timings. It returns the replica's network,
+// its Locker and a stop function.
+func (o *operator) replica(who string) (*storetest.Spoiled, *quorum.Locker, func()) {
+	network := storetest.Spoil(o.shared)
+	locks, err := quorum.New(network, quorum.WithClock(clock.Go()))
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(klog.NewContext(o.t.Context(), logr.Discard()))
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Lock:          kubemw.LeaderLock(locks, "operator", who),
+		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: func(ctx context.Context) {
+				o.mu.Lock()
+				i := len(o.terms)
+				o.terms = append(o.terms, term{who: who, began: time.Now()})
+				o.mu.Unlock()
+				<-ctx.Done()
+				o.mu.Lock()
+				o.terms[i].end = time.Now()
+				o.mu.Unlock()
+			},
+			OnStoppedLeading: func() {},
+			OnNewLeader: func(leader string) {
+				o.mu.Lock()
+				o.seen[who] = leader
+				o.mu.Unlock()
+			},
+		},
+	})
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	done := make(chan struct{})
+	go func() { // ends when the replica stops
+		defer close(done)
+		elector.Run(ctx)
+	}()
+	return network, locks, func() {
+		cancel()
+		<-done
+		network.Set()
+		if err := locks.Close(context.Background()); err != nil && !errors.Is(err, quorum.ErrLost) {
+			o.t.Error(err)
+		}
+	}
+}
+
+func inBubble(t *testing.T, f func(o *operator)) {
 	synctest.Test(t, func(t *testing.T) {
-		store := memstore.New("memory", memstore.WithClock(clock.Go()))
-		replica := func(identity string) resourcelock.Interface {
-			locks, err := quorum.New(store, quorum.WithClock(clock.Go()))
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = locks.Close(context.Background()) }) // fails if the test let a lease expire
-			return kubemw.LeaderLock(locks, "operator", identity)
-		}
-		a, b := replica("a"), replica("b")
-		wantLeader(t, a, "")
-		if err := a.Create(t.Context(), record("a")); err != nil {
-			t.Fatal(err)
-		}
-		a.RecordEvent("became leader")
-		f(t, a, b)
+		shared := memstore.New("memory", memstore.WithClock(clock.Go()))
+		f(&operator{t: t, shared: shared, seen: map[string]string{}})
 	})
 }
 
-// wantLeader checks the leader that lock reports. An empty name means that there is none.
-func wantLeader(t *testing.T, lock resourcelock.Interface, want string) {
-	t.Helper()
-	got, _, err := lock.Get(t.Context())
-	if want == "" && apierrors.IsNotFound(err) {
-		return
-	}
-	if err != nil || got.HolderIdentity != want {
-		t.Fatalf("Get on %s = %+v, %v; want the leader %q", lock.Identity(), got, err, want)
-	}
+// pass advances virtual time and waits for all resulting work.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
 }
 
-func TestUpdateRenewsAndReleases(t *testing.T) {
-	withLeader(t, func(t *testing.T, a, b resourcelock.Interface) {
-		for range 4 {
-			time.Sleep(leaseDuration / 2)
-			if err := a.Update(t.Context(), record("a")); err != nil {
-				t.Fatal(err)
-			}
+func TestOneReplicaLeads(t *testing.T) {
+	inBubble(t, func(o *operator) {
+		_, _, stopA := o.replica("a")
+		pass(time.Second)
+		_, _, stopB := o.replica("b")
+		pass(10 * time.Minute)
+		if len(o.terms) != 1 || o.terms[0].who != "a" || !o.terms[0].end.IsZero() || o.seen["a"] != "a" || o.seen["b"] != "a" {
+			t.Errorf("after ten minutes: terms = %+v, observed leaders = %v", o.terms, o.seen)
 		}
-		wantLeader(t, a, "a")
-		wantLeader(t, b, "a")
-		if err := b.Create(t.Context(), record("b")); !errors.Is(err, quorum.ErrHeld) {
-			t.Fatalf("Create while another replica leads = %v, want ErrHeld", err)
+		stopA() // releases the lease
+		pass(5 * time.Second)
+		if len(o.terms) != 2 || o.terms[1].who != "b" || o.seen["b"] != "b" {
+			t.Errorf("after the leader stopped: terms = %+v, observed leaders = %v", o.terms, o.seen)
 		}
-		if err := a.Update(t.Context(), record("")); err != nil {
-			t.Fatal(err)
-		}
-		wantLeader(t, b, "")
+		stopB()
 	})
 }
 
-func TestGetFailsUntilAnExpiredLeaderStepsDown(t *testing.T) {
-	withLeader(t, func(t *testing.T, a, b resourcelock.Interface) {
-		time.Sleep(2 * leaseDuration)
-		wantLeader(t, b, "")
-		if _, _, err := a.Get(t.Context()); !errors.Is(err, quorum.ErrLost) {
-			t.Fatalf("Get after the lease expired = %v, want ErrLost", err)
+func TestPartitionedLeaderStopsBeforeSuccessorStarts(t *testing.T) {
+	inBubble(t, func(o *operator) {
+		network, _, stopA := o.replica("a")
+		pass(time.Second)
+		_, _, stopB := o.replica("b")
+		pass(time.Minute)
+		network.Set(storetest.Always(storetest.Fail(errors.New("no route"))))
+		pass(time.Minute)
+		if len(o.terms) != 2 || o.terms[0].end.IsZero() || !o.terms[1].began.After(o.terms[0].end) {
+			t.Errorf("terms = %+v, want b's to start after a's ended", o.terms)
 		}
-		a.RecordEvent("stopped leading")
-		wantLeader(t, a, "")
+		stopA()
+		stopB()
+	})
+}
+
+// A leader that lost its lease steps down even if the lock is free again.
+func TestTermEndsWithItsLease(t *testing.T) {
+	inBubble(t, func(o *operator) {
+		_, locks, stop := o.replica("a")
+		pass(time.Minute)
+		taken, err := locks.Force(o.t.Context(), "operator")
+		if err == nil {
+			err = taken.Release(o.t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Minute)
+		if len(o.terms) != 1 || o.terms[0].end.IsZero() {
+			t.Errorf("terms = %+v, want one that has ended", o.terms)
+		}
+		stop()
 	})
 }

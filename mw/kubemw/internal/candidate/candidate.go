@@ -1,0 +1,63 @@
+// Package candidate implements one participant in a leader election that an external elector
+// drives. It does not depend on Kubernetes.
+package candidate
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// Candidate campaigns for the lock on Key. It is not safe for concurrent use.
+type Candidate struct {
+	Locks         *quorum.Locker
+	Key, Identity string
+	// Leads is true from the start of a term until the elector has stepped down.
+	Leads bool
+
+	lease *quorum.Lease // the most recent lease, or nil
+}
+
+// Leader describes the holder of the lock.
+type Leader struct {
+	Identity string
+	Self     bool // the holder is this candidate
+}
+
+// Leader returns the current leader, or nil if there is none. After the candidate has lost its
+// lease, Leader fails until Leads is false.
+func (c *Candidate) Leader(ctx context.Context) (*Leader, error) {
+	lost := c.lease.Err()
+	if lost == nil {
+		return &Leader{Identity: c.Identity, Self: true}, nil
+	}
+	if c.Leads { // another replica may have led in the meantime, so this term is over
+		return nil, lost
+	}
+	identity, err := c.Locks.Leader(ctx, c.Key)
+	if errors.Is(err, quorum.ErrNotHeld) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return &Leader{Identity: identity}, nil
+}
+
+// Acquire takes the lock if it is free. Only Extend renews the lease.
+func (c *Candidate) Acquire(ctx context.Context, ttl time.Duration) error {
+	lease, err := c.Locks.TryAcquire(ctx, c.Key, quorum.TTL(ttl), quorum.NoRenew(), quorum.Label(c.Identity))
+	if err == nil {
+		c.lease = lease
+	}
+	return err
+}
+
+// Extend renews the lease.
+func (c *Candidate) Extend(ctx context.Context, ttl time.Duration) error {
+	return c.lease.Extend(ctx, ttl)
+}
+
+// Release releases the lease.
+func (c *Candidate) Release(ctx context.Context) error { return c.lease.Release(ctx) }

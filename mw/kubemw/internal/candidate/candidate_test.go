@@ -1,0 +1,77 @@
+package candidate
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+const ttl = 15 * time.Second
+
+// withLeader runs f in virtual time with two candidates, of which a leads.
+func withLeader(t *testing.T, f func(t *testing.T, a, b *Candidate)) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New("memory", memstore.WithClock(clock.Go()))
+		replica := func(identity string) *Candidate {
+			locks, err := quorum.New(store, quorum.WithClock(clock.Go()))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = locks.Close(context.Background()) }) // fails if the test let a lease expire
+			return &Candidate{Locks: locks, Key: "operator", Identity: identity}
+		}
+		a, b := replica("a"), replica("b")
+		wantLeader(t, a, nil)
+		if err := a.Acquire(t.Context(), ttl); err != nil {
+			t.Fatal(err)
+		}
+		a.Leads = true
+		f(t, a, b)
+	})
+}
+
+func wantLeader(t *testing.T, c *Candidate, want *Leader) {
+	t.Helper()
+	if got, err := c.Leader(t.Context()); err != nil || !reflect.DeepEqual(got, want) {
+		t.Fatalf("Leader on %s = %+v, %v; want %+v", c.Identity, got, err, want)
+	}
+}
+
+func TestLeaderExtendsAndReleases(t *testing.T) {
+	withLeader(t, func(t *testing.T, a, b *Candidate) {
+		for range 4 {
+			time.Sleep(ttl / 2)
+			if err := a.Extend(t.Context(), ttl); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantLeader(t, a, &Leader{Identity: "a", Self: true})
+		wantLeader(t, b, &Leader{Identity: "a"})
+		if err := b.Acquire(t.Context(), ttl); !errors.Is(err, quorum.ErrHeld) {
+			t.Fatalf("Acquire while another candidate leads = %v, want ErrHeld", err)
+		}
+		if err := a.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantLeader(t, b, nil)
+	})
+}
+
+func TestLeaderFailsUntilAnExpiredLeaderStepsDown(t *testing.T) {
+	withLeader(t, func(t *testing.T, a, b *Candidate) {
+		time.Sleep(2 * ttl)
+		wantLeader(t, b, nil)
+		if _, err := a.Leader(t.Context()); !errors.Is(err, quorum.ErrLost) {
+			t.Fatalf("Leader after the lease expired = %v, want ErrLost", err)
+		}
+		a.Leads = false
+		wantLeader(t, a, nil)
+	})
+}
