@@ -73,6 +73,10 @@ func (c *Candidate[L]) term(ctx context.Context) (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if err := ctx.Err(); err != nil {
+		c.Decline(ctx, lease)
+		return false, err
+	}
 	term, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	if c.Preference == Yields {

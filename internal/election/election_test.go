@@ -29,6 +29,19 @@ func TestCandidateCampaignsAgainOnlyAfterALoss(t *testing.T) {
 	}
 }
 
+// When several candidates share a context, one may be granted the lock that another releases
+// because of the cancellation.
+func TestCanceledCandidateDeclinesTheLock(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	led, declined := false, false
+	c := newCandidate(func(context.Context, int) (bool, error) { led = true; return false, nil })
+	c.Acquire = func(context.Context, func(string)) (int, error) { cancel(); return 1, nil }
+	c.Decline = func(context.Context, int) { declined = true }
+	if err := c.Run(ctx); !errors.Is(err, context.Canceled) || led || !declined {
+		t.Errorf("Run() = %v, led: %v, declined: %v; want Canceled and a declined lease", err, led, declined)
+	}
+}
+
 func TestLeaderYieldsToAPreferredCandidate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
