@@ -27,6 +27,7 @@ type call struct {
 	cached    bool          // the snapshot was remembered, not read
 	predicted *snapshot     // the expected state of the key, until a read has checked it
 	handsOver bool          // the release also writes the queue
+	pins      bool          // the release writes no witness and pins its session
 	takesOver bool          // the snapshot is that of a handover
 	inboxWake wakeKey       // the wake key that was written with the owner's entry in the inbox
 	conflicts int           // transactions that failed because the snapshot was out of date
@@ -112,6 +113,7 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 		c.predictor.score(c.predicted, snap)
 		c.predicted = nil
 	}
+	c.discardRestored(snap)
 	p, err := c.plan(ctx, snap, key, decide)
 	switch {
 	case err != nil:
@@ -177,7 +179,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 		return snap, nil
 	}
 	if c.Verb == request.Release && known && !c.Request.Entomb {
-		c.cached, c.handsOver = true, c.canHandOver(own)
+		c.cached, c.handsOver, c.pins = true, c.canHandOver(own), own.canPin(key)
 		return own.snap, nil
 	}
 	if c.Verb == request.Acquire {
@@ -196,7 +198,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 		c.MayHaveEffect = true
 		prepare = func() error { return c.renewOwn(ctx, own.session) }
 	case c.Verb == request.Acquire && !c.waitsBehindOthers() || c.Verb == request.Extend:
-		prepare = func() (err error) { c.unused, err = c.obtain(ctx, c.Request.TTL); return err }
+		prepare = func() (err error) { c.unused, err = c.obtain(ctx, c.Request.TTL, key); return err }
 	default:
 		return c.read(ctx, key)
 	}
@@ -328,7 +330,7 @@ func (c *call) remember(key string, p *plan) {
 		// The session of a vote that was certainly released can hold another one.
 		own, ok := c.forget(key, c.Request.Owner)
 		if ok && c.Verb == request.Release && p.writes() && !c.Request.Entomb {
-			c.keepSpare(own.session)
+			c.keepSpare(own.session.afterRelease(key, p.kind == unwitnessedTxn))
 		}
 	}
 	switch {

@@ -22,6 +22,10 @@ type session struct {
 	// generation is that of the checkpoint at creation. A restore may bring back votes that the
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
 	generation int
+
+	key    string // of its latest vote
+	streak int    // the number of consecutive votes on key that were released
+	pinned bool   // the latest release wrote no witness; see [pinStreak]
 }
 
 // lockDelay is how long Consul blocks a key after the session that held it has ended. The value is
@@ -67,7 +71,9 @@ func (s *Store) renew(ctx context.Context, of *session) (*session, error) {
 	if err != nil || entry == nil {
 		return nil, err
 	}
-	return &session{id: of.id, ttl: of.ttl, renewed: at, generation: of.generation}, nil
+	renewed := *of
+	renewed.renewed = at
+	return &renewed, nil
 }
 
 // fresh reports whether a session can safely be renewed, which is the case for one TTL after its
@@ -93,13 +99,15 @@ func (s *Store) keepSpare(of *session) {
 	}
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
-	if len(s.spares.free) < maxSpares {
-		s.spares.free = append(s.spares.free, of)
+	if len(s.spares.free) == maxSpares {
+		s.spares.free = slices.Delete(s.spares.free, 0, 1)
 	}
+	s.spares.free = append(s.spares.free, of)
 }
 
-// takeSpare returns the most recently used spare session with exactly this TTL, or nil.
-func (s *Store) takeSpare(ttl time.Duration) *session {
+// takeSpare returns the most recently used spare session with exactly this TTL, or nil. key is
+// the lock on which the session will vote, or empty if it has another purpose.
+func (s *Store) takeSpare(ttl time.Duration, key string) *session {
 	now, generation := s.clock.Now(), s.history.checkpoint().generation
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
@@ -107,7 +115,7 @@ func (s *Store) takeSpare(ttl time.Duration) *session {
 		return now.Sub(of.renewed) >= of.ttl || of.generation != generation
 	})
 	for i, of := range slices.Backward(s.spares.free) {
-		if of.ttl == ttl {
+		if of.ttl == ttl && (!of.pinned || of.key == key) {
 			s.spares.free = slices.Delete(s.spares.free, i, i+1)
 			return of
 		}
@@ -115,9 +123,10 @@ func (s *Store) takeSpare(ttl time.Duration) *session {
 	return nil
 }
 
-// obtain returns a spare or new session that lasts for at least ttl from now.
-func (s *Store) obtain(ctx context.Context, ttl time.Duration) (*session, error) {
-	if of := s.takeSpare(ttl); of != nil {
+// obtain returns a spare or new session that lasts for at least ttl from now. key is as for
+// [Store.takeSpare].
+func (s *Store) obtain(ctx context.Context, ttl time.Duration, key string) (*session, error) {
+	if of := s.takeSpare(ttl, key); of != nil {
 		if s.clock.Now().Sub(of.renewed) < padding(ttl)*9/10 { // the rest allows for clock drift
 			return of, nil
 		}
@@ -141,7 +150,7 @@ func (s *Store) renewSpare(ctx context.Context) {
 	if padding(ttl) == 0 {
 		return
 	}
-	of := s.takeSpare(ttl)
+	of := s.takeSpare(ttl, "")
 	if of != nil && s.clock.Now().Sub(of.renewed) > padding(ttl)/2 {
 		ctx, cancel := context.WithTimeout(ctx, queryGrace)
 		defer cancel()

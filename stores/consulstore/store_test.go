@@ -270,7 +270,7 @@ func (s *consistencyChecker) RoundTrip(r *http.Request) (*http.Response, error) 
 		if err != nil {
 			return nil, err
 		}
-		reads = !slices.ContainsFunc(ops, func(op *api.TxnOp) bool { return op.KV.Verb == api.KVSet })
+		reads = !slices.ContainsFunc(ops, func(op *api.TxnOp) bool { return op.KV.Verb == api.KVSet || op.KV.Verb == api.KVCAS })
 	}
 	if _, ok := r.URL.Query()["consistent"]; reads && !ok {
 		s.t.Errorf("%s %s does not request a consistent read", r.Method, r.URL.Path)

@@ -29,9 +29,10 @@ const (
 type txnKind uint8
 
 const (
-	readTxn     txnKind = iota
-	minorTxn            // writes a witness key; losing it cannot break a guarantee
-	criticalTxn         // also writes lastKey
+	readTxn        txnKind = iota
+	unwitnessedTxn         // a release that leaves none; see [pinStreak]
+	minorTxn               // writes a witness key; losing it cannot break a guarantee
+	criticalTxn            // also writes lastKey
 )
 
 // txn is an atomic group of operations. Several may share one Consul transaction.
@@ -161,7 +162,7 @@ func (s *Store) merge(txns []*txn) *merged {
 		m.kind = max(m.kind, t.kind)
 	}
 	slot := s.nextSlot(m.known)
-	if m.kind != readTxn {
+	if m.kind >= minorTxn {
 		m.add(txns, s.touch(witnessKey(slot), slot))
 	}
 	if m.kind == criticalTxn {
@@ -216,7 +217,7 @@ func (s *Store) distribute(m *merged, results api.TxnResults) error {
 	if m.kind == criticalTxn {
 		s.history.advanceLast(written)
 	}
-	if m.kind != readTxn {
+	if m.kind >= minorTxn {
 		s.history.advanceWitness(s.nextSlot(m.known), written)
 	}
 	return nil
