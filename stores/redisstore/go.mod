@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261225205807-5d620d483729
+	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
 	github.com/redis/go-redis/v9 v9.23.0
 )
 

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261225205807-5d620d483729
+	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
 	modernc.org/sqlite v1.62.0
 )
 
