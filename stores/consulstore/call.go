@@ -27,7 +27,7 @@ type call struct {
 	cached    bool          // the snapshot was remembered, not read
 	predicted *snapshot     // the expected state of the key, until a read has checked it
 	handsOver bool          // the release also writes the queue
-	pins      bool          // the release writes no witness and pins its session
+	pins      bool          // the release may omit the witness and pin its session
 	takesOver bool          // the snapshot is that of a handover
 	inboxWake wakeKey       // the wake key that was written with the owner's entry in the inbox
 	conflicts int           // transactions that failed because the snapshot was out of date

@@ -103,5 +103,6 @@
 // Only a running client that has seen the lost state can detect a restore, and
 // only at its next request. Until then, other clients can be granted locks that
 // are still held. Always run quorum init --forgotten, or call Locker.Forgotten,
-// as part of a restore.
+// as part of a restore. A client may also miss a restore if the only lost write
+// that it has seen is a release. That lock then stays held until its session expires.
 package consulstore

@@ -2,16 +2,17 @@ package consulstore
 
 import "slices"
 
-// A restore that loses only a release breaks no guarantee, but it brings back the vote. That vote
-// would never expire if the client kept renewing its session for other locks, which is why a
-// release normally writes a witness.
+// If a snapshot restore undoes only a release, no guarantee is broken, but the released vote
+// reappears. It would never expire if the client kept renewing its session for other locks. A
+// release therefore normally writes a witness key (see restore.go), which lets the client detect
+// the restore and discard its sessions.
 //
-// A client that keeps locking the same uncontended key saves that operation and pins the session
-// to the key instead. Every use of a pinned session reads the key or compares its counter, so the
-// client finds a restored vote and stops renewing the session.
+// A client that keeps locking the same uncontended key omits the witness and pins the session
+// instead: the session may then be reused only for that key. Every such use reads the key or
+// compares its counter, so the client finds a restored vote and stops renewing the session.
 
-// pinStreak is the number of consecutive votes on one key after which a session is pinned. It
-// keeps the cost of the sessions that are abandoned on a change of key below the saving.
+// pinStreak is the number of consecutive releases of one key after which a session is pinned. It
+// limits how often a client that moves on to another key has to create a session.
 const pinStreak = 32
 
 // canPin reports whether the release of the vote may omit the witness.
@@ -30,7 +31,8 @@ func (s *session) afterRelease(key string, pinned bool) *session {
 	return &after
 }
 
-// discardRestored drops the pinned sessions whose released votes appear in a snapshot.
+// discardRestored stops reusing each pinned session that still holds a vote in snap, so that the
+// vote expires.
 func (c *call) discardRestored(snap *snapshot) {
 	if c.cached || len(snap.votes) == 0 {
 		return

@@ -16,8 +16,8 @@ import (
 // TestVoteWhoseReleaseWasLostIsNotKeptAlive restores a snapshot that lacks only a release without
 // a witness. The client then keeps requesting that lock, or uses other locks.
 func TestVoteWhoseReleaseWasLostIsNotKeptAlive(t *testing.T) {
-	for name, key := range map[string]string{"same key": "k", "other key": "other"} {
-		t.Run(name, func(t *testing.T) {
+	for key, limit := range map[string]int32{"k": 1, "other": 0} { // a renewal accompanies the first read
+		t.Run(key, func(t *testing.T) {
 			t.Parallel()
 			node := testserver.Consul(t)
 			admin := client(t, node.Addr)
@@ -51,8 +51,8 @@ func TestVoteWhoseReleaseWasLostIsNotKeptAlive(t *testing.T) {
 					cycle(t, s, key)
 				}
 			}
-			if n := renewals.Load(); n > 1 {
-				t.Errorf("the session of the restored vote was renewed %d times, want at most once", n)
+			if n := renewals.Load(); n > limit {
+				t.Errorf("the session of the restored vote was renewed %d times, want at most %d", n, limit)
 			}
 		})
 	}

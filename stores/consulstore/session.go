@@ -23,9 +23,9 @@ type session struct {
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
 	generation int
 
-	key    string // of its latest vote
+	key    string // of the vote that was released last
 	streak int    // the number of consecutive votes on key that were released
-	pinned bool   // the latest release wrote no witness; see [pinStreak]
+	pinned bool   // the session may be reused only for key; see pin.go
 }
 
 // lockDelay is how long Consul blocks a key after the session that held it has ended. The value is
@@ -106,7 +106,8 @@ func (s *Store) keepSpare(of *session) {
 }
 
 // takeSpare returns the most recently used spare session with exactly this TTL, or nil. key is
-// the lock on which the session will vote, or empty if it has another purpose.
+// the lock on which the session will vote, or empty if it has another purpose. A pinned session is
+// returned only for its own key.
 func (s *Store) takeSpare(ttl time.Duration, key string) *session {
 	now, generation := s.clock.Now(), s.history.checkpoint().generation
 	s.spares.mu.Lock()
@@ -138,8 +139,8 @@ func (s *Store) obtain(ctx context.Context, ttl time.Duration, key string) (*ses
 	return s.create(ctx, ttl)
 }
 
-// renewSpare renews the most recently used spare session, so that the waiter that is next in line
-// need not do so during its turn. On failure, that waiter creates a session.
+// renewSpare renews the most recently used spare session that is not pinned, so that the waiter
+// that is next in line need not do so during its turn. On failure, that waiter creates a session.
 func (s *Store) renewSpare(ctx context.Context) {
 	var ttl time.Duration
 	s.spares.mu.Lock()

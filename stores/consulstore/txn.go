@@ -30,7 +30,7 @@ type txnKind uint8
 
 const (
 	readTxn        txnKind = iota
-	unwitnessedTxn         // a release that leaves none; see [pinStreak]
+	unwitnessedTxn         // a release that writes no witness key; see pin.go
 	minorTxn               // writes a witness key; losing it cannot break a guarantee
 	criticalTxn            // also writes lastKey
 )
