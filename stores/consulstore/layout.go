@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 )
 
@@ -58,11 +57,6 @@ type recordValue struct {
 	// Life counts the detected data losses. Together with the index of the last transaction it
 	// forms a position that never decreases; see modelstore.Position.
 	Life int64 `json:"life"`
-}
-
-func (r *recordValue) equal(o *recordValue) bool {
-	return r.Version == o.Version && slices.Equal(r.Sets, o.Sets) && r.Step == o.Step && r.Base == o.Base &&
-		r.Quarantine == o.Quarantine && r.End == o.End && r.Lost == o.Lost && r.Life == o.Life
 }
 
 // countValue is the state of a lock that outlives its votes.

@@ -3,6 +3,7 @@ package consulstore
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -299,7 +300,7 @@ func (c *call) planRecord(ctx context.Context, p *plan, rec *model.Record, begin
 	case rec.Standing != model.Voting:
 		return nil // a release, or a request of another set, leaves the record unchanged
 	}
-	if p.before.recordIndex > 0 && v.equal(&p.before.record) {
+	if p.before.recordIndex > 0 && reflect.DeepEqual(v, p.before.record) {
 		return nil
 	}
 	p.after.record = v
