@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -248,8 +249,14 @@ func freePortOn(t testing.TB, host string) int {
 		t.Fatalf("find a free loopback port: %v", err)
 	}
 	defer l.Close()
+	if _, issued := issuedAddrs.LoadOrStore(l.Addr().String(), true); issued {
+		return freePortOn(t, host) // l is still open, so the next port differs
+	}
 	return l.Addr().(*net.TCPAddr).Port
 }
+
+// issuedAddrs keeps a server that needs several ports from getting the same one twice.
+var issuedAddrs sync.Map
 
 // Program is a process that a test stops, kills and starts again. It lives until the test
 // ends, and is used by one goroutine at a time.
