@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/opener"
@@ -37,6 +38,10 @@ func Opener() quorum.Opener {
 }
 
 const defaultPort = "2379"
+
+// windowSize is the HTTP/2 flow-control window, fixed at the maximum to which gRPC would grow it.
+// To size the window dynamically, gRPC would send a ping after almost every response.
+const windowSize = 16 << 20
 
 // hosts returns the endpoints of a DSN in alphabetical order.
 func hosts(dsn *url.URL) ([]string, error) {
@@ -78,7 +83,8 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 		Endpoints: endpoints,
 		// These settings detect an unresponsive server or a network that drops packets.
 		DialTimeout: 2 * time.Second, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
-		Logger: zap.NewNop(), // the returned errors carry the same information
+		DialOptions: []grpc.DialOption{grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(windowSize)},
+		Logger:      zap.NewNop(), // the returned errors carry the same information
 	}
 	if config.TLS, err = tlsfiles.Config(dsn, "etcds", "cacert"); err != nil {
 		return nil, err
