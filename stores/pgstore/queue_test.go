@@ -4,6 +4,7 @@ package pgstore_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -152,4 +153,77 @@ func TestWriterPrecedesLaterReaders(t *testing.T) {
 		}
 		return set
 	})
+}
+
+// A joining waiter reads the row before it locks it, so it must notice what the transaction that
+// it waited for has changed.
+func TestJoinSeesChangesWhileItWaitsForTheRow(t *testing.T) {
+	const expiry = "SCHEMA.clock() + 30000000"
+	for _, test := range []struct {
+		name, change string
+		want         quorum.Outcome
+		rank, queued int
+	}{
+		{
+			name:   "holder released",
+			change: "owners = null, attempts = null, tokens = null, since = null, until = null, labels = null",
+			want:   quorum.OutcomeGranted,
+		},
+		{
+			name:   "earlier waiter joined",
+			change: "queue = array[('other', 1, false, 1, " + expiry + ", 1000000, 0)::SCHEMA.entry]",
+			want:   quorum.OutcomeContended, rank: 1, queued: 2,
+		},
+		{
+			name:   "later waiter joined",
+			change: "queue = array[('other', 1, false, " + expiry + ", " + expiry + ", 1000000, 0)::SCHEMA.entry]",
+			want:   quorum.OutcomeContended, rank: 0, queued: 2,
+		},
+		{
+			name:   "duplicate request joined",
+			change: "queue = array[('OWNER', 1, false, 1, " + expiry + ", 1000000, 0)::SCHEMA.entry]",
+			want:   quorum.OutcomeContended, rank: 0, queued: 1,
+		},
+		{
+			name:   "request was rolled back",
+			change: "tomb_owners = array['OWNER'::bytea], tomb_attempts = array[1], tomb_until = array[" + expiry + "]",
+			want:   quorum.OutcomeContended, queued: 0,
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			s, schema, p := fresh(t)
+			mustAcquire(t, s, newRequest("k", owner()))
+			waiter := queued("k")
+			tx, err := p.Begin(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = tx.Rollback(t.Context()) }()
+			place := strings.NewReplacer("SCHEMA", schema, "OWNER", fmt.Sprintf(`\x%x`, waiter.Owner.ID[:]))
+			if _, err := tx.Exec(t.Context(), place.Replace("update SCHEMA.lock set "+test.change)); err != nil {
+				t.Fatal(err)
+			}
+			joined := make(chan error, 1)
+			go func() {
+				_, err := s.Acquire(t.Context(), waiter)
+				joined <- err
+			}()
+			await(t, "the waiter to block on the row", func() bool {
+				const blocked = "select exists (select from pg_stat_activity where $1::int = any (pg_blocking_pids(pid)))"
+				return one[bool](t, p, blocked, int64(tx.Conn().PgConn().PID()))
+			})
+			if err := tx.Commit(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+
+			err = <-joined
+			wantOutcome(t, err, test.want)
+			if rejection, ok := errors.AsType[*quorum.RefusedError](err); ok && rejection.Rank != test.rank {
+				t.Errorf("rank = %d, want %d", rejection.Rank, test.rank)
+			}
+			if n := one[int](t, p, place.Replace("select coalesce(cardinality(queue), 0) from SCHEMA.lock")); n != test.queued {
+				t.Errorf("%d queue entries, want %d", n, test.queued)
+			}
+		})
+	}
 }

@@ -30,8 +30,9 @@ declare
   ignored text := SCHEMA.begin_v2(p_limit);
   r SCHEMA.record; n SCHEMA.lock; head SCHEMA.entry; locked boolean; now bigint; given bigint; ends bigint;
 begin
-  -- A rejection that changes nothing takes no row lock, and so writes nothing.
-  select * into n from SCHEMA.lock where name = p_name and (owners is null or p_wait in ('take', 'queue')) for no key update;
+  -- Only a request that may be granted locks the row here, so that others do not delay it.
+  select * into n from SCHEMA.lock where name = p_name and owners is null and (queue is null or queue[1].owner = p_owner)
+    for no key update;
   locked := found;
   if not locked then
     select * into n from SCHEMA.lock where name = p_name;
@@ -73,36 +74,42 @@ begin
       return concat_ws('|', 'held', n.counter, 0, 0, now, r.server, r.life, pg_current_wal_flush_lsn(),
         false, 0, n.until[1] - now, 0, encode(n.labels[1], 'hex'), false, true);
     end if;
-  elsif locked and p_wait <> 'watch' and n.first_end > now and n.last_end <= now + greatest(r.longest, 60000000) then
+  elsif locked then -- The first waiter takes its turn.
     head := n.queue[1];
-    if head.owner = p_owner then -- The first waiter takes its turn.
-      if p_wait = 'take' and n.owners is null and not head.shared and head.attempt <= p_attempt and p_ticket in (0, head.ticket) then
-        update SCHEMA.lock set counter = given, writer = true, shared = false, keep = SCHEMA.keep_v2(keep, now + r.longest, ends),
-          first_end = least(first_end, ends), last_end = greatest(last_end, ends),
-          owners = array[p_owner], attempts = array[p_attempt], tokens = array[given],
-          since = array[now], until = array[ends], labels = array[p_label], queue = nullif(n.queue[2:], '{}')
-        where name = p_name;
-        return concat_ws('|', 'granted', given, p_ttl, n.last, head.ticket, r.server, r.life, pg_current_wal_flush_lsn());
-      end if;
-    else -- A new waiter joins the end of the queue, behind a writer that holds the lock or has its turn.
-      declare
-        ticket bigint := coalesce(nullif(p_ticket, 0), now);
-      begin
-        if (not n.shared and n.owners[1] <> p_owner and SCHEMA.sole_v2(n, now, r.longest)
-              or n.owners is null and not head.shared and head.turn > now and head.turn <= now + head.claim)
-            and (n.queue is null or n.queue[cardinality(n.queue)].ticket < ticket and SCHEMA.not_queued_v2(n.queue, p_owner)) then
-          update SCHEMA.lock set queue = n.queue || (p_owner, p_attempt, false, ticket, now + p_keep, p_claim, 0)::SCHEMA.entry,
-            keep = least(keep, now + r.longest + 600000000),
-            first_end = least(first_end, now + p_keep), last_end = greatest(last_end, now + p_keep)
-          where name = p_name;
-          -- Waiting for the disk would keep the row locked against the next holder.
-          -- If a crash loses the entry, the waiter's next request restores it.
-          ignored := set_config('synchronous_commit', 'off', true);
-          return concat_ws('|', 'held', n.counter, 0, 0, ticket, r.server, r.life, pg_current_wal_flush_lsn(),
-            false, 0, coalesce(n.until[1], head.turn) - now, coalesce(cardinality(n.queue), 0), encode(n.labels[1], 'hex'));
-        end if;
-      end;
+    if p_wait = 'take' and not head.shared and head.attempt <= p_attempt and p_ticket in (0, head.ticket)
+        and n.first_end > now and n.last_end <= now + greatest(r.longest, 60000000) then
+      update SCHEMA.lock set counter = given, writer = true, shared = false, keep = SCHEMA.keep_v2(keep, now + r.longest, ends),
+        first_end = least(first_end, ends), last_end = greatest(last_end, ends),
+        owners = array[p_owner], attempts = array[p_attempt], tokens = array[given],
+        since = array[now], until = array[ends], labels = array[p_label], queue = nullif(n.queue[2:], '{}')
+      where name = p_name;
+      return concat_ws('|', 'granted', given, p_ttl, n.last, head.ticket, r.server, r.life, pg_current_wal_flush_lsn());
     end if;
+  elsif p_wait <> 'watch' then
+    -- A new waiter joins the end of the queue, behind a writer that holds the lock or has its turn.
+    -- Joining grants nothing, so the record and the clock may predate the row lock. The conditions
+    -- must not use n: PostgreSQL evaluates them again if it had to wait for the row.
+    declare
+      ticket bigint := coalesce(nullif(p_ticket, 0), now);
+      response text;
+    begin
+      update SCHEMA.lock l set queue = queue || (p_owner, p_attempt, false, ticket, now + p_keep, p_claim, 0)::SCHEMA.entry,
+        keep = least(keep, now + r.longest + 600000000),
+        first_end = least(first_end, now + p_keep), last_end = greatest(last_end, now + p_keep)
+      where name = p_name and first_end > now and last_end <= now + greatest(r.longest, 60000000)
+        and SCHEMA.plain_v2(l, p_owner, now, r.longest)
+        and (not shared and owners[1] <> p_owner and SCHEMA.sole_v2(l, now, r.longest)
+          or owners is null and not queue[1].shared and queue[1].turn > now and queue[1].turn <= now + queue[1].claim)
+        and (queue is null or queue[cardinality(queue)].ticket < ticket and SCHEMA.not_queued_v2(queue, p_owner))
+      returning concat_ws('|', 'held', counter, 0, 0, ticket, r.server, r.life, pg_current_wal_flush_lsn(),
+        false, 0, coalesce(until[1], queue[1].turn) - now, cardinality(queue) - 1, encode(labels[1], 'hex')) into response;
+      if found then
+        -- Waiting for the disk would keep the row locked against the next holder.
+        -- If a crash loses the entry, the waiter's next request restores it.
+        ignored := set_config('synchronous_commit', 'off', true);
+        return response;
+      end if;
+    end;
   end if;
   return SCHEMA.ask_v2('new', p_name, p_owner, p_attempt, p_ttl, p_floor, p_label, p_wait, p_ticket, p_keep, p_claim,
     p_set, p_max, p_limit, p_server, p_life, p_seen);
