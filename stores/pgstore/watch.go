@@ -6,12 +6,15 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
@@ -200,7 +203,7 @@ func (l *listener) fail(err error) {
 // KEY OWNER COUNTER" or "next KEY OWNER MICROSECONDS".
 func (l *listener) pass(payload string) {
 	key, wake := payload, quorum.Wake{Kind: quorum.WakeChanged}
-	if words := strings.Split(payload, " "); len(words) == 4 {
+	if words := slices.AppendSeq(make([]string, 0, 4), strings.SplitSeq(payload, " ")); len(words) == 4 {
 		number, _ := strconv.ParseInt(words[3], 10, 64)
 		key, wake.Owner = words[1], words[2]
 		switch words[0] {
@@ -285,20 +288,31 @@ func (s *Store) receive(ctx context.Context) (worked bool, err error) {
 func (s *Store) receiveOrPing(ctx context.Context, c *pgx.Conn) error {
 	waiting, cancel := context.WithTimeout(ctx, pingInterval)
 	defer cancel()
-	for received := false; ; received = true {
-		n, err := c.WaitForNotification(waiting)
-		switch {
-		case n != nil:
-			s.listener.pass(n.Payload)
-		case ctx.Err() != nil || c.IsClosed() || waiting.Err() == nil:
-			return err
-		case received:
-			return nil
-		default:
-			ctx, cancel := context.WithTimeout(ctx, pingInterval)
-			defer cancel()
-			return c.Ping(ctx)
+	received, err := s.receiveUntil(waiting, c)
+	switch {
+	case ctx.Err() != nil || c.IsClosed() || waiting.Err() == nil:
+		return err
+	case received:
+		return nil
+	}
+	ctx, cancel = context.WithTimeout(ctx, pingInterval)
+	defer cancel()
+	return c.Ping(ctx)
+}
+
+// receiveUntil delivers notifications until ctx is done or the connection fails, and reports
+// whether there were any. Every waiting client receives every notification, so it watches ctx once
+// instead of letting pgx do so for each of them.
+func (s *Store) receiveUntil(ctx context.Context, c *pgx.Conn) (received bool, err error) {
+	watcher := ctxwatch.NewContextWatcher(&pgconn.DeadlineContextWatcherHandler{Conn: c.PgConn().Conn()})
+	watcher.Watch(ctx)
+	defer watcher.Unwatch()
+	for ; ; received = true {
+		n, err := c.WaitForNotification(context.Background())
+		if n == nil {
+			return received, err
 		}
+		s.listener.pass(n.Payload)
 	}
 }
 
