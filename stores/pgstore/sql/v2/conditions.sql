@@ -32,12 +32,6 @@ create or replace function SCHEMA.sole_v2(n SCHEMA.lock, p_now bigint, p_longest
   select cardinality(n.until) = 1 and n.until[1] > p_now and n.until[1] <= p_now + p_longest
 $$;
 
--- not_queued_v2 implies that p_owner has no entry in a queue. It searches the
--- queue's binary form, where a match in another field only costs the fast path.
-create or replace function SCHEMA.not_queued_v2(p_queue SCHEMA.entry[], p_owner bytea) returns boolean language sql stable as $$
-  select position(p_owner in array_send(p_queue)) = 0
-$$;
-
 -- keep_v2 is the column keep after a vote that ends at p_end. p_far is the
 -- latest end that any vote can have.
 create or replace function SCHEMA.keep_v2(p_keep bigint, p_far bigint, p_end bigint) returns bigint language sql immutable as $$

@@ -100,7 +100,7 @@ begin
         and SCHEMA.plain_v2(l, p_owner, now, r.longest)
         and (not shared and owners[1] <> p_owner and SCHEMA.sole_v2(l, now, r.longest)
           or owners is null and not queue[1].shared and queue[1].turn > now and queue[1].turn <= now + queue[1].claim)
-        and (queue is null or queue[cardinality(queue)].ticket < ticket and SCHEMA.not_queued_v2(queue, p_owner))
+        and (queue is null or queue[cardinality(queue)].ticket < ticket and p_owner <> all (select (unnest(queue)).owner))
       returning concat_ws('|', 'held', counter, 0, 0, ticket, r.server, r.life, pg_current_wal_flush_lsn(),
         false, 0, coalesce(until[1], queue[1].turn) - now, cardinality(queue) - 1, encode(labels[1], 'hex')) into response;
       if found then
@@ -163,7 +163,7 @@ begin
     queue = SCHEMA.give_turn_v2(queue)
   where name = p_name and p_entomb = 0 and not watched and owners = array[p_owner] and attempts[1] <= p_attempt
     and first_end > SCHEMA.clock()
-    and (queue is null or not queue[1].shared and queue[1].turn = 0 and SCHEMA.not_queued_v2(queue, p_owner)
+    and (queue is null or not queue[1].shared and queue[1].turn = 0 and p_owner <> all (select (unnest(queue)).owner)
       and (select ends = 0 from SCHEMA.record))
   returning counter, queue[1].owner, queue[1].claim, queue[2].owner into token, head, claim, behind;
   if found then
