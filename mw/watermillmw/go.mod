@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
+	github.com/quorumlock/quorum v0.0.0-20261226031338-151acee98398
 )
 
 require (

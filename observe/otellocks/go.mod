@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
+	github.com/quorumlock/quorum v0.0.0-20261226031338-151acee98398
 	go.opentelemetry.io/otel v1.43.0
 	go.opentelemetry.io/otel/metric v1.43.0
 	go.opentelemetry.io/otel/sdk v1.43.0

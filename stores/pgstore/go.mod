@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.12.0
-	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
+	github.com/quorumlock/quorum v0.0.0-20261226031338-151acee98398
 	golang.org/x/sync v0.22.0
 )
 

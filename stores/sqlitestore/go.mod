@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261225232530-e9d23b5f079c
+	github.com/quorumlock/quorum v0.0.0-20261226031338-151acee98398
 	modernc.org/sqlite v1.62.0
 )
 
