@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/acceptance"
 	"github.com/quorumlock/quorum/internal/rwtest"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -91,7 +92,7 @@ func TestReadersAndWriters(t *testing.T) {
 		t.Fatal(err)
 	}
 	seed := acceptance.Seed(t)
-	stats, err := rwtest.Run(t.Context(), locker, 5, 3, 2000, time.Minute, seed)
+	stats, err := rwtest.Run(t.Context(), locker, 5, 3, soak.Brief(2000), time.Minute, seed)
 	t.Logf("%+v", stats)
 	if err != nil || stats.Acquired == 0 {
 		t.Errorf("%v after %+v (QUORUM_SEED=%d)", err, stats, seed)

@@ -211,7 +211,7 @@ func (p *onceProcess) end() {
 }
 
 func TestOnceInRandomScenarios(t *testing.T) {
-	for seed := range soak.Pick[uint64](50, 10_000) {
+	for seed := range soak.Pick(uint64(soak.Brief(50)), 10_000) {
 		if faults := simulateOnce(t, seed, 15, nil); len(faults) > 0 {
 			t.Fatalf("seed %d:\n%v", seed, faults)
 		}
