@@ -68,12 +68,6 @@ func useNewKeys(t *testing.T, s quorum.Store, goroutines, n int) {
 	all.Wait()
 }
 
-func queued(key string) quorum.Request {
-	r := newRequest(key, owner())
-	r.Wait, r.Keep, r.Claim = quorum.WaitTake, time.Minute, time.Minute
-	return r
-}
-
 func TestCommonCallsDoNotNeedTheGeneralFunctions(t *testing.T) {
 	for _, batched := range []bool{false, true} {
 		s, schema, p := fresh(t)
@@ -126,14 +120,7 @@ func TestLockedRowDoesNotFailItsBatch(t *testing.T) {
 	s, schema, p := fresh(t)
 	calls := []pgstore.TestCall{{Verb: quorum.VerbExtend, Request: newRequest("locked", owner())}, {Request: newRequest("free", owner())}}
 	mustAcquire(t, s, calls[0].Request)
-	tx, err := p.Begin(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = tx.Rollback(t.Context()) }()
-	if _, err := tx.Exec(t.Context(), fmt.Sprintf("select from %s.lock for update", schema)); err != nil {
-		t.Fatal(err)
-	}
+	holdLocks(t, p, fmt.Sprintf("select from %s.lock for update", schema))
 	calls[0].Request.Limit = 100 * time.Millisecond
 	if s.SendBatch(t.Context(), calls); calls[0].Err == nil || calls[1].Err != nil {
 		t.Errorf("call on the locked row = %v, call on the free row = %v; want only the first to fail", calls[0].Err, calls[1].Err)

@@ -3,6 +3,7 @@
 package pgstore_test
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -144,6 +145,20 @@ func run(t testing.TB, p *pgxpool.Pool, text string, args ...any) {
 	if _, err := p.Exec(t.Context(), text, append([]any{pgx.QueryExecModeExec}, args...)...); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
+}
+
+// holdLocks runs a statement in a transaction that stays open until the test ends or commits it.
+func holdLocks(t testing.TB, p *pgxpool.Pool, text string) pgx.Tx {
+	t.Helper()
+	tx, err := p.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	if _, err := tx.Exec(t.Context(), text); err != nil {
+		t.Fatal(err)
+	}
+	return tx
 }
 
 // one reads one value.

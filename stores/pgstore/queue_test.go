@@ -25,6 +25,9 @@ func queuedRequest(key string, o quorum.Owner, ticket int64) quorum.Request {
 	return r
 }
 
+// queued returns the first request of a new waiter.
+func queued(key string) quorum.Request { return queuedRequest(key, owner(), 0) }
+
 // A manually deleted lock goes to the first waiter.
 func TestManualDeleteKeepsTheQueue(t *testing.T) {
 	s, schema, p := fresh(t)
@@ -194,15 +197,8 @@ func TestJoinSeesChangesWhileItWaitsForTheRow(t *testing.T) {
 			s, schema, p := fresh(t)
 			mustAcquire(t, s, newRequest("k", owner()))
 			waiter := queued("k")
-			tx, err := p.Begin(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = tx.Rollback(t.Context()) }()
 			place := strings.NewReplacer("SCHEMA", schema, "OWNER", fmt.Sprintf(`\x%x`, waiter.Owner.ID[:]))
-			if _, err := tx.Exec(t.Context(), place.Replace("update SCHEMA.lock set "+test.change)); err != nil {
-				t.Fatal(err)
-			}
+			tx := holdLocks(t, p, place.Replace("update SCHEMA.lock set "+test.change))
 			joined := make(chan error, 1)
 			go func() {
 				_, err := s.Acquire(t.Context(), waiter)
@@ -216,7 +212,7 @@ func TestJoinSeesChangesWhileItWaitsForTheRow(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			err = <-joined
+			err := <-joined
 			wantOutcome(t, err, test.want)
 			if rejection, ok := errors.AsType[*quorum.RefusedError](err); ok && rejection.Rank != test.rank {
 				t.Errorf("rank = %d, want %d", rejection.Rank, test.rank)

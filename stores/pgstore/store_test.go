@@ -159,16 +159,9 @@ func TestLockTimeout(t *testing.T) {
 	s, schema, p := fresh(t)
 	r := newRequest("k", owner())
 	mustAcquire(t, s, r)
-	tx, err := p.Begin(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = tx.Rollback(t.Context()) }()
-	if _, err := tx.Exec(t.Context(), fmt.Sprintf("select from %s.lock for update", schema)); err != nil {
-		t.Fatal(err)
-	}
+	holdLocks(t, p, fmt.Sprintf("select from %s.lock for update", schema))
 	r.Limit = 500 * time.Millisecond
-	_, err = s.Extend(t.Context(), r)
+	_, err := s.Extend(t.Context(), r)
 	// Either lock_timeout or the client's timeout may expire first.
 	if o := quorum.OutcomeOf(err); o != quorum.OutcomeUndelivered && o != quorum.OutcomeUnknown {
 		t.Errorf("Extend of a locked row = %v, want a timeout", err)

@@ -151,14 +151,7 @@ func TestRowIsInsertedUnderShareLock(t *testing.T) {
 				if %s = '\x%s' then perform pg_advisory_xact_lock(%d); end if;`, lock, caller, slow.Owner.Hex(), gate))
 			stopClock(t, p, schema)
 			declareNew(t, s)
-			held, err := p.Begin(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = held.Rollback(context.Background()) }()
-			if _, err := held.Exec(t.Context(), fmt.Sprintf("select pg_advisory_xact_lock(%d)", gate)); err != nil {
-				t.Fatal(err)
-			}
+			held := holdLocks(t, p, fmt.Sprintf("select pg_advisory_xact_lock(%d)", gate))
 			granted := make(chan quorum.Grant, 1)
 			go func() {
 				calls := []pgstore.TestCall{{Request: slow}}
@@ -182,7 +175,7 @@ func TestRowIsInsertedUnderShareLock(t *testing.T) {
 			if !mutant {
 				other.Limit = 500 * time.Millisecond
 			}
-			_, err = s.Acquire(t.Context(), other)
+			_, err := s.Acquire(t.Context(), other)
 			if mutant != (err == nil) {
 				t.Errorf("advancing the step during the slow call: unexpected result %v", err)
 			}
