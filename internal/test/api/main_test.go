@@ -1,0 +1,18 @@
+package api_test
+
+import (
+	"flag"
+	"strconv"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/soak"
+)
+
+// TestMain shortens the property tests for `make test`. The -rapid.checks flag overrides that.
+func TestMain(m *testing.M) {
+	checks := flag.Lookup("rapid.checks").Value
+	if err := checks.Set(strconv.Itoa(soak.Brief(checks.(flag.Getter).Get().(int)))); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
