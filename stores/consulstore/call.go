@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/modelstore"
@@ -29,6 +30,7 @@ type call struct {
 	handsOver bool          // the release also writes the queue
 	pins      bool          // the release may omit the witness and pin its session
 	takesOver bool          // the snapshot is that of a handover
+	rejoinAt  clock.Instant // the end of the head start of this client's successor
 	inboxWake wakeKey       // the wake key that was written with the owner's entry in the inbox
 	conflicts int           // transactions that failed because the snapshot was out of date
 	slowest   time.Duration // of those transactions
@@ -129,16 +131,23 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 	if c.hooks.afterRead != nil {
 		c.hooks.afterRead()
 	}
+	if err := c.yieldToSuccessor(ctx, p); err != nil {
+		return false, nil, c.Fail(err)
+	}
 	began := time.Now()
 	applied, err := c.commit(ctx, p)
 	if err != nil {
 		return false, nil, c.uncertain(key, err)
 	}
+	took := time.Since(began)
 	if !applied {
-		done, err = c.backOff(ctx, p, time.Since(began))
+		done, err = c.backOff(ctx, p, took)
 		return done, nil, err
 	}
 	c.MayHaveEffect = true
+	if c.handsOver {
+		c.giveHeadStart(took)
+	}
 	if p.inboxWake != "" {
 		if next, err = c.afterInbox(p); err != nil {
 			return false, nil, c.Fail(err)
@@ -346,7 +355,7 @@ func (c *call) remember(key string, p *plan) {
 	case c.Verb == request.Release && p.readsQueue && len(after.queue) > 0:
 		c.afterRelease = after
 	case c.Verb == request.Release && p.writes():
-		c.predictor.record(key, after, c.clock.Now())
+		c.predictor.record(releasedKey{key, after, c.clock.Now(), c.rejoinAt})
 	}
 	if !c.cached || after.sweepIndex != p.before.sweepIndex {
 		c.sweepIfDue(&after.header)

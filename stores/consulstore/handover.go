@@ -1,6 +1,7 @@
 package consulstore
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"time"
@@ -88,4 +89,26 @@ func (c *call) handedOver(key string) *snapshot {
 func (c *call) checkHandover(p *plan) {
 	p.ops = append(p.ops, c.checkIndex(wakeKeysDir(c.Request.Key)+c.clientID, p.before.countIndex))
 	p.needsHeader = true
+}
+
+// maxHeadStart bounds the delay that a slow release adds to the client's next request.
+const maxHeadStart = 5 * time.Millisecond
+
+// giveHeadStart estimates when the successor's transaction will have reached the server, given the
+// duration of the release that has just finished.
+func (c *call) giveHeadStart(took time.Duration) {
+	c.rejoinAt = c.clock.Now().Add(min(took/2, maxHeadStart))
+}
+
+// yieldToSuccessor delays a client that rejoins a long queue right after its own handover. Consul
+// writes its log sequentially, so the successor would otherwise often wait until the new entry is on
+// disk. The delay does not change the order of the queue, because p already contains the ticket.
+func (c *call) yieldToSuccessor(ctx context.Context, p *plan) error {
+	if p.inboxWake == "" {
+		return nil
+	}
+	if left := c.rejoinAt.Sub(c.clock.Now()); left > 0 {
+		return sleep(ctx, left)
+	}
+	return nil
 }

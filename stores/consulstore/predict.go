@@ -18,16 +18,17 @@ type predictor struct {
 
 // releasedKey is the state in which this client's latest release left a key.
 type releasedKey struct {
-	key  string
-	snap *snapshot
-	at   clock.Instant
+	key      string
+	snap     *snapshot
+	at       clock.Instant
+	rejoinAt clock.Instant // zero unless the release was a handover
 }
 
 // record remembers the state after a release, unless it contains something that can expire:
 // an expiry does not change any index that a transaction compares.
-func (p *predictor) record(key string, snap *snapshot, now clock.Instant) {
-	if len(snap.votes)+len(snap.tombs)+len(snap.forced) == 0 && snap.record.Quarantine == "" {
-		p.released.Store(&releasedKey{key, snap, now})
+func (p *predictor) record(r releasedKey) {
+	if snap := r.snap; len(snap.votes)+len(snap.tombs)+len(snap.forced) == 0 && snap.record.Quarantine == "" {
+		p.released.Store(&r)
 	}
 }
 
@@ -49,6 +50,7 @@ func (c *call) predict(key string) *snapshot {
 	if last.snap.hasAnchor(last.snap.queue) && c.clock.Now().Sub(last.at) >= handoverAge {
 		return nil
 	}
+	c.rejoinAt = last.rejoinAt
 	snap := *last.snap
 	snap.ages = c.queues.Ages(key, c.monotonic())
 	return &snap
