@@ -94,15 +94,16 @@ func (c *call) checkHandover(p *plan) {
 // maxHeadStart bounds the delay that a slow release adds to the client's next request.
 const maxHeadStart = 5 * time.Millisecond
 
-// giveHeadStart estimates when the successor's transaction will have reached the server, given the
-// duration of the release that has just finished.
+// giveHeadStart sets rejoinAt to the time by which the successor's transaction should have reached
+// the server. took is the duration of the release; in benchmarks, a longer wait than half of it
+// gained nothing. The predictor passes rejoinAt to this client's next acquisition of the key.
 func (c *call) giveHeadStart(took time.Duration) {
 	c.rejoinAt = c.clock.Now().Add(min(took/2, maxHeadStart))
 }
 
-// yieldToSuccessor delays a client that rejoins a long queue right after its own handover. Consul
-// writes its log sequentially, so the successor would otherwise often wait until the new entry is on
-// disk. The delay does not change the order of the queue, because p already contains the ticket.
+// yieldToSuccessor waits until rejoinAt if p joins a long queue through the inbox. Consul writes its
+// Raft log sequentially, so a join that arrived first would delay the successor's acquisition by one
+// fsync. p already contains the ticket, so the wait does not change the client's position.
 func (c *call) yieldToSuccessor(ctx context.Context, p *plan) error {
 	if p.inboxWake == "" {
 		return nil
