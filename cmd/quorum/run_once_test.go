@@ -121,8 +121,8 @@ func TestSignalInterruptsOnceDuringOutage(t *testing.T) {
 	}
 }
 
-func TestOnceSharesAFullHistoryWithTheLatestRelease(t *testing.T) {
-	released := testserver.LatestRelease.Command(t)
+func TestOnceSharesAFullHistoryWithTheSecondRelease(t *testing.T) {
+	released := testserver.SecondRelease.Command(t)
 	_, set := newRedisSet(t, 3)
 	once := func(program string, n, wantCode int, wantRun bool) {
 		t.Helper()

@@ -334,7 +334,7 @@ func TestOlderClientRestoresValuesDespiteRecoveryRecord(t *testing.T) {
 	}
 	nodes[1].RestartEmpty()
 	nodes[2].RestartEmpty()
-	old := exec.CommandContext(t.Context(), testserver.LatestRelease.Command(t), "run", recoveryFlag, "--ttl=3s", "--wait=1m", "--once=tick", "job-0", "--", "false")
+	old := exec.CommandContext(t.Context(), testserver.SecondRelease.Command(t), "run", recoveryFlag, "--ttl=3s", "--wait=1m", "--once=tick", "job-0", "--", "false")
 	old.Env = append(os.Environ(), "QUORUM_STORES="+set)
 	if out, err := old.CombinedOutput(); err != nil {
 		t.Errorf("the released client did not skip the job: %v\n%s", err, out)

@@ -15,12 +15,14 @@ const (
 	// FirstRelease is the child of the released commit 63b0208. It differs only in letting
 	// tests choose the address of their servers.
 	FirstRelease Release = "d986ff25fe70ce32c4620d4f42c0f861d36ae38e"
+	// SecondRelease added lock values and Once. Its clients do not follow a membership change.
+	SecondRelease Release = "b8e66e9dd4e2ff95a702047be6aa1b4cb513322e"
 	// LatestRelease is the most recent release.
-	LatestRelease Release = "b8e66e9dd4e2ff95a702047be6aa1b4cb513322e"
+	LatestRelease Release = "e4968a2bfa5f2d00c49c14210a8c426911f3c669"
 )
 
 // Releases lists all earlier releases, oldest first.
-var Releases = []Release{FirstRelease, LatestRelease}
+var Releases = []Release{FirstRelease, SecondRelease, LatestRelease}
 
 // String returns the abbreviated commit hash.
 func (r Release) String() string { return string(r[:12]) }

@@ -20,9 +20,9 @@ import (
 // ticketClient sends "acquire" or "release" for the waiter with a ticket.
 type ticketClient func(verb string, ticket int64) (outcome quorum.Outcome, token int64)
 
-// TestClientsOfTheLatestReleaseShareAQueue checks that waiters of both versions are served in
+// TestClientsOfTheSecondReleaseShareAQueue checks that waiters of both versions are served in
 // order of arrival, without polling.
-func TestClientsOfTheLatestReleaseShareAQueue(t *testing.T) {
+func TestClientsOfTheSecondReleaseShareAQueue(t *testing.T) {
 	s, node := fresh(t)
 	clients := []ticketClient{currentClient(t, s), releasedClient(t, node.Addr), currentClient(t, store(t, client(t, node.Addr)))}
 	random := rand.New(rand.NewPCG(1, 1))
@@ -81,7 +81,7 @@ func releasedClient(t *testing.T, addr string) ticketClient {
 		t.Fatal(err)
 	}
 	program := filepath.Join(t.TempDir(), "client")
-	testserver.Build(t, testserver.LatestRelease.Tree(t), program, source)
+	testserver.Build(t, testserver.SecondRelease.Tree(t), program, source)
 	cmd := exec.CommandContext(t.Context(), program, "consul://"+addr+"?name=a")
 	cmd.Stderr = os.Stderr
 	in, inErr := cmd.StdinPipe()

@@ -30,7 +30,7 @@ func TestClientsOfThePreviousReleaseShareAQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	program := filepath.Join(t.TempDir(), "client")
-	testserver.Build(t, testserver.LatestRelease.Tree(t), program, source)
+	testserver.Build(t, testserver.SecondRelease.Tree(t), program, source)
 	var contenders []contender
 	for i := range 5 { // enough for narrow watches
 		contenders = append(contenders, currentClient(t, dsn, i == 0), releasedClient(t, program, dsn))

@@ -93,7 +93,7 @@ func newSite(t *testing.T, set storeSet) *site {
 	dir := t.TempDir()
 	s := &site{t: t, dsns: map[string]string{}, command: filepath.Join(dir, "quorum"), config: filepath.Join(dir, "quorum.json"), set: set}
 	testserver.Build(t, "../../../cmd/quorum", s.command, ".")
-	testserver.LatestRelease.Command(t) // so that no build competes with the workload
+	testserver.SecondRelease.Command(t) // so that no build competes with the workload
 	namespace := newNamespace()
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		s.dsns[name] = redisServer(t).dsn(name, namespace)
@@ -241,7 +241,7 @@ func (s *site) stopAtReleasedHolder(to storeSet) {
 	s.t.Helper()
 	config := filepath.Join(s.t.TempDir(), "quorum.json")
 	s.writeConfig(config, s.set)
-	job := s.startJob(testserver.LatestRelease.Command(s.t), config, "--label", "released-client", "legacy-key")
+	job := s.startJob(testserver.SecondRelease.Command(s.t), config, "--label", "released-client", "legacy-key")
 	s.configure(to)
 	out, err := s.change(s.t.Context(), "apply")
 	if !stoppedForHolders(err) || !strings.Contains(out, "legacy-key") || !strings.Contains(out, "released-client") {

@@ -91,7 +91,13 @@ func testSharedLocks(t *testing.T, v versions) {
 // Lock values and completed Once ticks survive both an upgrade and a rollback. The first release
 // had neither.
 func TestReleasedValuesAndTicksAreShared(t *testing.T) {
-	released, current := buildBoth(t, testserver.LatestRelease, "values.go")
+	for _, release := range testserver.Releases[1:] {
+		t.Run(release.String(), func(t *testing.T) { testSharedValues(t, release) })
+	}
+}
+
+func testSharedValues(t *testing.T, release testserver.Release) {
+	released, current := buildBoth(t, release, "values.go")
 	forEachSharedStore(t, released, current, func(t *testing.T, v versions) {
 		for _, step := range []struct{ program, args, want string }{
 			{"$A", "init", ""},

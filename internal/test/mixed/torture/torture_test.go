@@ -31,7 +31,7 @@ func TestTorture(t *testing.T) {
 	if err != nil {
 		t.Fatalf("QUORUM_TORTURE_TTL: %v", err)
 	}
-	first, latest := testserver.FirstRelease, testserver.LatestRelease
+	first, latest := testserver.FirstRelease, testserver.SecondRelease
 	versions := map[testserver.Release]programs{"": buildCurrent(t), first: buildRelease(t, first), latest: buildRelease(t, latest)}
 	for name, s := range map[string]settings{
 		"redis": {kinds: []string{"redis", "redis", "redis", "redis", "redis"}, workers: 6, releases: map[int]testserver.Release{4: latest, 5: first}},
