@@ -67,13 +67,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/display"
 	"github.com/quorumlock/quorum/internal/driver"
 	"github.com/quorumlock/quorum/internal/fanout"
@@ -322,129 +319,3 @@ func (l *Locker) with(options []Option) (settings, error) {
 
 // label returns the label of a lease with the given [Label] text.
 func (l *Locker) label(text string) string { return display.Label(text, l.processLabel) }
-
-// Close shuts down the Locker. Waiters get [ErrClosed], held leases are lost with [LostClosed] and
-// released, pending rollbacks are completed, and clients created by [Open] are closed. Later
-// acquisitions fail with ErrClosed.
-//
-// Close returns when the shutdown is complete or ctx is done. The error names each lock whose
-// release was not acknowledged by every store; the remaining votes expire with their TTL. It
-// matches [ErrNoQuorum] if too few stores acknowledged, in which case the lock stays held until
-// then. Subsequent calls wait for the same shutdown. Closing a nil Locker is a no-op.
-//
-// If the Locker is restoring a store's values, Close lets that continue for about a second, and at
-// most for [ReleaseLimit]. The next client resumes the work.
-func (l *Locker) Close(ctx context.Context) error {
-	b := l.backend()
-	if b == nil {
-		return nil
-	}
-	if err := requireContext(ctx); err != nil {
-		return &OpError{Op: "close", reasons: []error{err}}
-	}
-	leases := l.leases.Close()
-	change := l.stopFollowing()
-	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Key(), b.Key()) })
-	for _, lease := range leases {
-		lease.endForClose()
-	}
-	l.releaseAll(ctx, leases, b.callLimit(&l.defaults))
-	var errs []error
-	select {
-	case <-l.leases.Drained: // takes precedence over a canceled ctx
-	default:
-		select {
-		case <-l.leases.Drained:
-		case <-ctx.Done():
-			errs = append(errs, ctx.Err())
-		}
-	}
-	if change != nil {
-		change.Finish(ctx)
-	}
-	l.backend().close(ctx)
-	l.pool.Close()
-	l.reports.Flush(ctx)
-	l.reports.Close()
-	for _, lease := range leases {
-		errs = append(errs, lease.leftoverError())
-	}
-	return errors.Join(append(errs, l.home.set.Close())...)
-}
-
-func (l *Locker) isClosed() bool {
-	select {
-	case <-l.leases.Closing:
-		return true
-	default:
-		return false
-	}
-}
-
-// releaseAll releases leases with the concurrency of releaseLimit. If no slot frees up within a
-// call timeout, or ctx is done, it sends all remaining releases immediately, so that they do not
-// queue behind releases that are stuck on hung stores.
-func (l *Locker) releaseAll(ctx context.Context, leases []*Lease, callLimit time.Duration) {
-	limited := true
-	for _, lease := range leases {
-		if limited {
-			_, err := l.releaseLimit.Enter(ctx, callLimit, nil)
-			limited = err == nil
-		}
-		lease.releaseForClose(limited)
-	}
-}
-
-// endForClose ends a lease for its waiter or holder. releaseForClose notifies the stores.
-func (l *Lease) endForClose() {
-	var cause error
-	l.d.Do(func(now clock.Instant) {
-		l.machine.Cancel(now, core.EndClosed)
-		if l.machine.Stage() == core.StageHeld {
-			cause = l.lostError(LostClosed)
-		}
-	})
-	if cause != nil {
-		l.end(cause)
-	}
-}
-
-// releaseForClose releases a lease after endForClose. If hasSlot is true, the lease holds a slot
-// of releaseLimit, which is freed when the release finishes.
-func (l *Lease) releaseForClose(hasSlot bool) {
-	l.d.Do(func(now clock.Instant) {
-		switch {
-		case l.machine.Close(now):
-			// The owner is another lease if this one was promoted meanwhile.
-			l.d.Owner().(*leaseOwner).hasReleaseSlot = hasSlot
-		case hasSlot:
-			l.locker.releaseLimit.Leave() // nothing to release, or a concurrent Close is releasing it
-		}
-	})
-}
-
-// leaveReleaseLimit frees the slot that Close took, if any. The caller holds the driver's lock.
-func (l *Lease) leaveReleaseLimit() {
-	if l.hasReleaseSlot {
-		l.hasReleaseSlot = false
-		l.locker.releaseLimit.Leave()
-	}
-}
-
-// errPartialRelease means that a quorum acknowledged a release, so the lock is free, but some stores did not.
-var errPartialRelease = errors.New("lock released, but some stores did not acknowledge")
-
-// leftoverError returns an error if some store may still have a vote for the lock.
-func (l *Lease) leftoverError() error {
-	l.d.Lock()
-	defer l.d.Unlock()
-	switch acknowledged, _, done := l.machine.Quorum().ReleaseState(); {
-	case done && l.machine.Quorum().Unreleased() == 0:
-		return nil
-	case l.backend().set.shape.Rule.Met(acknowledged):
-		return l.votesError("close", errPartialRelease)
-	}
-	e := l.votesError("close", ErrNoQuorum)
-	e.reasons = append(e.reasons, errExpiresWithTTL)
-	return e
-}
