@@ -310,8 +310,9 @@ func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (*clientv3.Tx
 	writes := c.writes(p, l)
 	t := txn{compares: c.compares(p), then: append(writes, c.readsAfter(p)...)}
 	// On an uncontended lock, conflicts are too rare to justify the else branch, which enlarges the
-	// Raft entry.
-	if !p.before.uncontended {
+	// Raft entry. A renewal always needs it: etcd treats a transaction without operations as
+	// serializable, and the revision of a lagging member would look like data loss.
+	if !p.before.uncontended || len(writes) == 0 {
 		t.otherwise = c.reads(p.req.Key)
 	}
 	if len(writes) == 0 || p.record != nil || p.req.Mode == core.Shared {

@@ -116,10 +116,16 @@ type wire struct {
 	predictions, handoffs, farJoins atomic.Int64 // transactions of each fast path
 }
 
-// wired returns a client whose requests pass through a wire.
+// wired returns a client whose requests pass through a wire. The test fails if the client sends a
+// request that a member may serve from its local state.
 func wired(t *testing.T, nodes ...*testserver.EtcdNode) (*wire, *clientv3.Client) {
 	t.Helper()
 	w := &wire{}
+	t.Cleanup(func() {
+		if w.serializable.Load() {
+			t.Error("a request was not linearizable")
+		}
+	})
 	var config clientv3.Config
 	for _, n := range nodes {
 		config.Endpoints = append(config.Endpoints, n.Addr)
@@ -151,6 +157,9 @@ func (w *wire) unary(ctx context.Context, method string, req, reply any, cc *grp
 		w.look(r)
 	case *etcdserverpb.TxnRequest:
 		w.countFastPaths(r)
+		if len(r.Success)+len(r.Failure) == 0 { // see IsTxnSerializable in etcd's server
+			w.serializable.Store(true)
+		}
 		for _, op := range slices.Concat(r.Success, r.Failure) {
 			w.look(op.GetRequestRange())
 		}

@@ -119,20 +119,23 @@ func TestOneClusterUnderTwoNames(t *testing.T) {
 	}
 }
 
-// All reads are linearizable, so a lagging member cannot return stale data.
-func TestNoReadIsSerializable(t *testing.T) {
+// A lagging member that responded from its local state would look like a restored backup. The wire
+// checks each request.
+func TestEveryRequestIsLinearizable(t *testing.T) {
 	node, _, _ := fresh(t)
 	w, c := wired(t, node)
 	s := store(t, c)
-	r := newRequest("k", owner())
-	mustAcquire(t, s, r)
-	mustExtend(t, s, r)
-	if _, err := s.Inspect(t.Context(), r); err != nil {
-		t.Fatal(err)
+	for range 3 { // the first acquisition reads, and later ones are predicted
+		r := newRequest("k", owner())
+		mustAcquire(t, s, r)
+		mustExtend(t, s, r)
+		if _, err := s.Inspect(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		mustRelease(t, s, r)
 	}
-	mustRelease(t, s, r)
-	if w.serializable.Load() {
-		t.Error("a read was serializable")
+	if w.predictions.Load() == 0 {
+		t.Error("no acquisition was predicted")
 	}
 }
 
