@@ -472,7 +472,7 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 	case core.EndWaitLimit:
 		e.reasons = append(e.reasons, fmt.Errorf("gave up after waiting %s: %w", display.WithUnitHint(l.settings.wait), context.DeadlineExceeded))
 	case core.EndCancelled:
-		e.reasons = append(e.reasons, l.pending.ended)
+		e.interrupted(l.pending.ended, l.failureReason(n) == core.FailureNoQuorum)
 	case core.EndClosed:
 		e.reasons = []error{ErrClosed}
 	}
@@ -484,8 +484,8 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 // the outcome of the local waiter ahead of it.
 func (l *Lease) failureReason(n core.Notice) core.Failure {
 	if n.Failure == core.FailureNone {
-		if why, _ := l.backend().waiters.LastOutcome((*leaseWaiter)(l)); why == core.FailureHeld {
-			return core.FailureHeld
+		if why, _ := l.backend().waiters.LastOutcome((*leaseWaiter)(l)); why == core.FailureHeld || why == core.FailureNoQuorum {
+			return why
 		}
 	}
 	return n.Failure

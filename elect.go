@@ -170,7 +170,7 @@ func (b *backend) leaderLabel(ctx context.Context, key string) (string, error) {
 	case !b.set.shape.IsQuorum(func(i int) bool { return !errors.Is(status.Stores[i].Err, ErrMismatch) }):
 		e.reasons[0] = ErrMismatch
 	}
-	return "", e
+	return "", e.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
 }
 
 // inspectable returns an error if any store does not implement [Inspector].

@@ -92,7 +92,7 @@ func (e Event) Result() string {
 		name string
 	}{
 		{context.Canceled, "cancelled"}, {ErrClosed, "closed"}, {ErrHeld, "held"}, {ErrNotHeld, "not held"},
-		{ErrMismatch, "mismatch"}, {ErrExpired, "expired"}, {ErrNoQuorum, "no quorum"},
+		{ErrMismatch, "mismatch"}, {ErrExpired, "expired"}, {ErrNoQuorum, "no quorum"}, {context.DeadlineExceeded, "cancelled"},
 	} {
 		if errors.Is(e.Err, r.err) {
 			return r.name

@@ -314,7 +314,7 @@ func (l *Locker) Check(ctx context.Context) error {
 	if len(e.reasons) == 0 {
 		return nil
 	}
-	return e
+	return e.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return votes[i].Err }))
 }
 
 // checkVotes reads every store's record and reports, as a Vote, whether the store can vote now.
@@ -395,8 +395,7 @@ func (l *Locker) Init(ctx context.Context, stores ...string) error {
 		case <-next.C:
 		case <-ctx.Done():
 			next.Stop()
-			failed.reasons = append(failed.reasons, ctx.Err())
-			return failed
+			return failed.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return votes[i].Err }))
 		}
 	}
 }
@@ -505,6 +504,9 @@ func (l *Locker) Forgotten(ctx context.Context, stores ...string) error {
 func (b *backend) forStores(ctx context.Context, op string, names []string, do func(context.Context, recovery.Store) error) error {
 	errs := []error{b.checkNames(op, names)}
 	for i, err := range b.recovery.Apply(ctx, names, do) {
+		if errors.Is(err, fanout.ErrPending) {
+			err = cmp.Or(ctx.Err(), err)
+		}
 		if err != nil {
 			errs = append(errs, &prefixedError{fmt.Sprintf("%s of store %q", op, b.set.leaves[i].Name()), b.set.explain(err)})
 		}

@@ -191,7 +191,7 @@ func (s *Slots) checkCount(ctx context.Context) error {
 	}
 	answered := func(i int) bool { return status.Stores[i].Err == nil && !status.Stores[i].State.Quarantine }
 	if !b.set.shape.IsQuorum(answered) {
-		return s.failed(ErrNoQuorum)
+		return b.opError("acquire", s.key, ErrNoQuorum).interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (s httpSettings) reject(w http.ResponseWriter, err error) {
 	case errors.Is(err, quorum.ErrInvalidKey):
 		status, text = http.StatusBadRequest, "the request has no valid lock key"
 	case errors.Is(err, quorum.ErrNoQuorum), errors.Is(err, quorum.ErrExpired), errors.Is(err, quorum.ErrClosed),
-		errors.Is(err, context.DeadlineExceeded): // the request timed out waiting for a quorum.InFlight slot
+		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // the request ended before the stores responded
 		status, text, again = http.StatusServiceUnavailable, "the resource's lock is temporarily unavailable; try again later", true
 	}
 	if again {

@@ -374,6 +374,14 @@ func (q *Quorum) cancelReason() Failure {
 	return FailureNone
 }
 
+// outage reports whether the stores that have failed or timed out rule out a quorum.
+func (q *Quorum) outage() bool { return !q.cfg.Rule.Met(q.mayGrant() | q.awaited()) }
+
+// awaited returns the stores whose vote has been requested and has not timed out.
+func (q *Quorum) awaited() Set {
+	return q.membersWhere(func(m *member) bool { return m.vote == pending && !m.givenUp })
+}
+
 func (q *Quorum) contended() Set { return q.refusedAs(Contended) }
 
 // mayGrant returns the stores that granted a vote or would if the key were free.

@@ -190,7 +190,7 @@ func (l *Lease) Cancel(now clock.Instant, why End) {
 	if l.stage == StageWaiting || l.stage == StageAsking {
 		l.finish(now, why)
 	} else if l.stage == StageResuming {
-		l.notResumed(why, FailureNoQuorum)
+		l.notResumed(why, FailureNone)
 	}
 	l.settle(now)
 }
@@ -264,6 +264,9 @@ func (l *Lease) settleAttempt(now clock.Instant) {
 func (l *Lease) finish(now clock.Instant, why End) {
 	if l.q.Phase() == PhaseAsking && l.lastFailure == FailureNone {
 		l.lastFailure = l.q.cancelReason()
+		if why == EndCancelled && l.lastFailure == FailureNoQuorum && !l.q.outage() {
+			l.lastFailure = FailureNone
+		}
 	}
 	l.q.Abandon(now)
 	l.stage, l.end, l.rollBackUntil = StageRollingBack, why, now.Add(rollBackGrace)

@@ -28,7 +28,7 @@ type Reply[T any] struct {
 }
 
 // All runs call for all stores concurrently and returns the replies in store order. It returns
-// within limit, even if a store ignores its context.
+// within limit, even if a store ignores its context. A call that ctx interrupts yields [ErrPending].
 func All[S Store, T any](
 	ctx context.Context, limit time.Duration, stores []S, call func(context.Context, S) (T, error),
 ) []Reply[T] {
@@ -38,8 +38,11 @@ func All[S Store, T any](
 	for i, m := range stores {
 		go func() { // ends when the store returns; the caller waits only until the timeout
 			r := Try(limited, m, call)
-			if o := m.Outcome(r.Err); (o == core.Unknown || o == core.Undelivered) && limited.Err() != nil && ctx.Err() == nil {
+			if o := m.Outcome(r.Err); (o == core.Unknown || o == core.Undelivered) && limited.Err() != nil {
 				r.Err = &TimeoutError{Limit: limit, Err: r.Err}
+				if ctx.Err() != nil {
+					r.Err = ErrPending
+				}
 			}
 			r.Store = i
 			results <- r

@@ -37,6 +37,9 @@ type Result struct {
 	Outcome core.Outcome
 	Err     error
 	Took    time.Duration
+
+	pending bool          // a call is in flight
+	sent    clock.Instant // when that call was sent
 }
 
 // Run drives the register. The protocol requires it to finish well within MaxTTL; otherwise it
@@ -52,6 +55,7 @@ func (u *Operation) Run(ctx context.Context) error {
 	replies := make(chan fanout.Reply[core.ValueAnswer], len(u.Servers))
 	for u.Register.Stage() == core.RegisterActive {
 		for _, c := range u.Register.Calls() {
+			u.Results[c.Store].pending, u.Results[c.Store].sent = true, now()
 			done := u.Worker.Track()
 			go func() { // ends with the response or the timeout
 				ctx, cancel := context.WithTimeout(calls, limit)
@@ -76,6 +80,7 @@ func (u *Operation) Run(ctx context.Context) error {
 		case <-timer.C:
 			return ErrNoQuorum
 		case <-ctx.Done():
+			u.failOverdue(now())
 			return ErrNoQuorum
 		}
 	}
@@ -85,15 +90,25 @@ func (u *Operation) Run(ctx context.Context) error {
 	return nil
 }
 
+// failOverdue records a timeout for the calls that have exceeded the limit of a request, so that the
+// caller can distinguish hung servers from those that it did not wait for.
+func (u *Operation) failOverdue(now clock.Instant) {
+	for i, r := range u.Results {
+		if took := now.Sub(r.sent); r.pending && took >= u.Request.Limit {
+			u.Results[i] = Result{Outcome: core.Unknown, Err: fanout.CallTimeout(u.Request.Limit, false, nil), Took: took}
+		}
+	}
+}
+
 func (u *Operation) onReply(r fanout.Reply[core.ValueAnswer]) {
-	u.Results[r.Store] = Result{u.Servers[r.Store].Outcome(r.Err), r.Err, r.Took}
+	u.Results[r.Store] = Result{Outcome: u.Servers[r.Store].Outcome(r.Err), Err: r.Err, Took: r.Took}
 	if r.Err != nil {
 		u.Register.Fail(r.Store)
 		return
 	}
 	if !r.Value.Complete {
 		u.Incomplete = true
-		u.Results[r.Store] = Result{core.Quarantined, ErrIncomplete, r.Took}
+		u.Results[r.Store] = Result{Outcome: core.Quarantined, Err: ErrIncomplete, Took: r.Took}
 	}
 	u.Register.Answer(r.Store, r.Value)
 }

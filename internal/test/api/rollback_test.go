@@ -122,8 +122,8 @@ func TestRollbackHasASeparateTimeout(t *testing.T) {
 		start := time.Now()
 		_, err := l.Acquire(ctx, "k")
 		within(t, "Acquire", time.Since(start), 50*time.Millisecond, 100*time.Millisecond)
-		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, quorum.ErrNoQuorum) {
-			t.Errorf("got %v, want the context's error and ErrNoQuorum", err)
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("got %v, want only the context's error, because no request has timed out yet", err)
 		}
 		b.settle()
 		b.checkEmpty("k")

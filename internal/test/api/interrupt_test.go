@@ -1,0 +1,117 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// interruptible lists the operations that report an outage. held is a lease of l.
+var interruptible = map[string]func(ctx context.Context, l *quorum.Locker, held *quorum.Lease) error{
+	"Acquire": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		return errorOf(l.Acquire(ctx, "k"))
+	},
+	"Acquire behind a local waiter": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		first, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		go func() { _, _ = l.Acquire(first, "k") }() // exits when the second call has returned
+		time.Sleep(time.Microsecond)
+		return errorOf(l.Acquire(ctx, "k"))
+	},
+	"AcquireAll": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		_, err := l.AcquireAll(ctx, []string{"k1", "k2"})
+		return err
+	},
+	"Elect": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		return l.Elect(ctx, "k", func(context.Context, *quorum.Lease) error { return nil })
+	},
+	"Slots": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		slots, err := l.Slots("k", 2)
+		if err == nil {
+			_, err = slots.Acquire(ctx)
+		}
+		return err
+	},
+	"Value": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		_, err := l.Value(ctx, "k")
+		return err
+	},
+	"SetValue": func(ctx context.Context, _ *quorum.Locker, held *quorum.Lease) error { return held.SetValue(ctx, "v") },
+	"Leader": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error {
+		_, err := l.Leader(ctx, "k")
+		return err
+	},
+	"Check": func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error { return l.Check(ctx) },
+	"Init":  func(ctx context.Context, l *quorum.Locker, _ *quorum.Lease) error { return l.Init(ctx) },
+}
+
+func TestCancellationOnHealthyStoresIsNotAnOutage(t *testing.T) {
+	for name, operation := range interruptible {
+		t.Run(name, func(t *testing.T) {
+			// The later instants interrupt the second and third round of requests.
+			for _, after := range []time.Duration{time.Millisecond, 50 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond} {
+				for _, want := range []string{"Canceled", "DeadlineExceeded"} {
+					inBubble(t, 3, func(t *testing.T, b *bed) {
+						l := b.locker()
+						held := must(t, l, "held")
+						b.settle()
+						for _, s := range b.spoil {
+							s.Set(storetest.Always(storetest.Latency(100 * time.Millisecond)))
+						}
+						ctx, cancel := context.WithCancel(t.Context())
+						defer cancel()
+						if want == "Canceled" {
+							time.AfterFunc(after, cancel)
+						} else {
+							ctx, cancel = context.WithTimeout(ctx, after)
+							defer cancel()
+						}
+						err := operation(ctx, l, held)
+						got := matchedErrors(err)
+						if mayFinish := after > 100*time.Millisecond; got != want && !(mayFinish && (err == nil || got == "ErrNotHeld" || got == "ErrHeld "+want)) {
+							t.Errorf("after %v: %v matches %q, want %q", after, err, got, want)
+						}
+					})
+				}
+			}
+		})
+	}
+}
+
+func TestCancellationDuringAnOutageMatchesBothErrors(t *testing.T) {
+	for name, operation := range interruptible {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker()
+				held := must(t, l, "held")
+				b.settle()
+				b.spoil[0].Set(storetest.Always(storetest.Fail(nil)))
+				b.spoil[1].Set(storetest.Always(storetest.Fail(nil)))
+				b.spoil[2].Set(storetest.Always(storetest.Hang()))
+				ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+				defer cancel()
+				if err := operation(ctx, l, held); matchedErrors(err) != "ErrNoQuorum DeadlineExceeded" {
+					t.Errorf("%v matches %q", err, matchedErrors(err))
+				}
+			})
+		})
+	}
+}
+
+func TestStoresThatExceedTheCallLimitAreAnOutageDespiteCancellation(t *testing.T) {
+	for _, name := range []string{"Acquire", "Value"} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			for _, s := range b.spoil {
+				s.Set(storetest.Always(storetest.Hang()))
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			if err := interruptible[name](ctx, b.locker(), nil); matchedErrors(err) != "ErrNoQuorum DeadlineExceeded" {
+				t.Errorf("%s: %v matches %q", name, err, matchedErrors(err))
+			}
+		})
+	}
+}
