@@ -14,8 +14,8 @@ import (
 )
 
 // minVersion is the oldest supported version. In earlier versions, a deposed leader could still
-// acknowledge a renewal (etcd issue 15247).
-var minVersion = [3]int{3, 5, 10}
+// acknowledge renewals and revoke leases (etcd issue 15247).
+var minVersion = [3]int{3, 5, 13}
 
 // nearlyFullPercent is the percentage of the quota at which the database counts as nearly full.
 const nearlyFullPercent = 80

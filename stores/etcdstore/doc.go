@@ -13,7 +13,7 @@
 //
 // # Requirements
 //
-// The store needs etcd 3.5.10 or later, and is tested with 3.7.3. [Store.Advice] reports
+// The store needs etcd 3.5.13 or later, and is tested with 3.7.3. [Store.Advice] reports
 // older versions, alarms, missing compaction and a nearly full database. With
 // authentication enabled, the user needs:
 //

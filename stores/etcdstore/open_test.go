@@ -95,7 +95,7 @@ func TestAdviceReportsVersionQuotaAndAlarms(t *testing.T) {
 		t.Errorf("Advice for a new server = %q, want none", all)
 	}
 	for what, status := range map[string]*etcdserverpb.StatusResponse{
-		"3.5.10 or newer":                 {Version: "3.5.9"},
+		"3.5.13 or newer":                 {Version: "3.5.12"},
 		"uses 1700 of its 2048 MiB quota": {Version: "3.7.3", DbSizeInUse: 1700 << 20, DbSizeQuota: 2 << 30},
 		"raised an alarm: NOSPACE of 1":   {Version: "3.7.3", Errors: []string{"NOSPACE of 1"}},
 	} {
