@@ -36,7 +36,10 @@
 // a server with default settings grants at least 2 s. The lock of a crashed holder is
 // free up to a second after its TTL. It takes longer if thousands of leases expire
 // together, because etcd revokes at most 1,000 per second. A leader election restarts all
-// leases, so a lock can expire late but never early.
+// leases, which delays expiry.
+//
+// A defect in etcd can end a lock early: a leader that resumes after a pause longer than the
+// TTL may revoke leases that its successor has renewed. Fencing tokens still increase.
 //
 // # Requests
 //
