@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// rejections lists the errors with which a server rejects a request before executing it, and the
-// remedy for each.
-var rejections = []struct {
+// knownErrors lists the remedy for each error. Except for ErrNoSpace, a server returns these errors
+// before it executes a request.
+var knownErrors = []struct {
 	err    error
 	advice string
 }{
@@ -30,7 +30,10 @@ var rejections = []struct {
 
 // rejected reports whether err proves that a transaction had no effect.
 func rejected(err error) bool {
-	for _, r := range rejections {
+	if errors.Is(err, rpctypes.ErrNoSpace) { // etcd applies the transaction that exceeds the quota
+		return false
+	}
+	for _, r := range knownErrors {
 		if errors.Is(err, r.err) {
 			return true
 		}
@@ -40,7 +43,7 @@ func rejected(err error) bool {
 
 // explain adds the remedy to a known client error.
 func explain(err error) error {
-	for _, r := range rejections {
+	for _, r := range knownErrors {
 		if errors.Is(err, r.err) {
 			return fmt.Errorf("%s: %w", r.advice, err)
 		}

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/quorumlock/quorum"
@@ -93,6 +97,28 @@ func TestFrozenServerTimesOut(t *testing.T) {
 func withNewOwner(r quorum.Request) quorum.Request {
 	r.Owner, r.Entomb = owner(), false
 	return r
+}
+
+// etcd applies the transaction that exceeds its quota, and then reports that it has no space.
+func TestWriteThatExceedsQuotaHasUnknownOutcome(t *testing.T) {
+	node, plain, _ := fresh(t)
+	exceedQuota := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := invoke(ctx, method, req, reply, cc, opts...)
+		if txn, ok := req.(*etcdserverpb.TxnRequest); ok && err == nil && len(txn.Compare) > 0 {
+			return rpctypes.ErrGRPCNoSpace
+		}
+		return err
+	}
+	s := store(t, clientOf(t, clientv3.Config{
+		Endpoints: []string{node.Addr}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(exceedQuota)},
+	}))
+	_, err := s.Acquire(t.Context(), newRequest("k", owner()))
+	if !exists(t, plain, "quorum/name/k/vote") {
+		t.Fatalf("the transaction was not applied: %v", err)
+	}
+	if wantOutcome(t, err, quorum.OutcomeUnknown); !strings.Contains(err.Error(), "reached its quota") {
+		t.Errorf("Acquire = %v, want advice about the quota", err)
+	}
 }
 
 // After an operator revokes a vote's lease, the holder's next request reports the loss.
