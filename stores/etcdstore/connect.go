@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -179,28 +178,4 @@ func (s *Store) connect(ctx context.Context) error {
 			return quorum.Undelivered(ctx.Err())
 		}
 	}
-}
-
-const (
-	// reconnectEvery limits how often timeouts cause a reconnection, to avoid adding load to a
-	// server that is merely slow.
-	reconnectEvery = 5 * time.Second
-	// unusedEndpoint is an endpoint on which no server listens.
-	unusedEndpoint = "unix:quorum-connects-anew"
-)
-
-// reconnect replaces the client's connections after a timeout. A NAT or load balancer may have
-// dropped them silently, which gRPC detects only if keepalives are configured. Calls and watches
-// in flight continue on the old connection. connected is the value of s.reconnected when the call
-// started; if another call has reconnected since, reconnect does nothing.
-func (s *Store) reconnect(connected int64) {
-	now := time.Now().UnixNano()
-	if now-connected < int64(reconnectEvery) || !s.reconnected.CompareAndSwap(connected, now) {
-		return
-	}
-	// gRPC drops the connections to removed endpoints.
-	client := s.client()
-	endpoints := client.Endpoints()
-	client.SetEndpoints(unusedEndpoint)
-	client.SetEndpoints(endpoints...)
 }

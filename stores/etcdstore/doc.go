@@ -57,8 +57,8 @@
 // Waiters are served in arrival order, and watches notify them of their turn.
 //
 // After a request times out, the store makes the client reconnect by resetting its
-// endpoints, at most once every five seconds. Requests in flight are not affected. Silent
-// watches are probed after 10 to 15 seconds.
+// endpoints, at most once every five seconds. Other requests on the client are not affected.
+// Silent watches are probed after 10 to 15 seconds.
 //
 // # Stored keys
 //

@@ -33,3 +33,12 @@ func FreezeTurn(s *Store, name string, f func()) {
 	f()
 	s.scopes.with(name, func(l *watchedLock) { l.turn = saved.turn })
 }
+
+// Reconnect replaces the connections of a store's client, regardless of when it last did so.
+func Reconnect(s *Store) {
+	s.reconnected.Store(0)
+	s.reconnect(0)
+}
+
+// EndpointAlias returns another spelling of an endpoint.
+var EndpointAlias = endpointAlias

@@ -1,0 +1,55 @@
+package etcdstore
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// reconnectEvery limits how often timeouts cause a reconnection, to avoid adding load to a server
+// that is merely slow.
+const reconnectEvery = 5 * time.Second
+
+// endpointsMu serializes reconnections. It is global because several stores may share a client, and
+// one must not mistake the temporary endpoints of another for the list to restore.
+var endpointsMu sync.Mutex
+
+// reconnect replaces the client's connections after a timeout. A NAT or load balancer may have
+// dropped them silently, which gRPC detects only if keepalives are configured. A frozen member does
+// not complete the new handshake, and so receives no further requests.
+//
+// Calls and watches in flight continue on the old connections. connected is the value of
+// s.reconnected when the call started; if another call has reconnected since, reconnect does nothing.
+func (s *Store) reconnect(connected int64) {
+	now := time.Now().UnixNano()
+	if now-connected < int64(reconnectEvery) || !s.reconnected.CompareAndSwap(connected, now) {
+		return
+	}
+	endpointsMu.Lock()
+	defer endpointsMu.Unlock()
+	// gRPC drops the connections to removed endpoints. The temporary endpoints lead to the same
+	// servers, because concurrent requests would fail if none were reachable.
+	client := s.client()
+	endpoints := client.Endpoints()
+	aliases := make([]string, len(endpoints))
+	for i, e := range endpoints {
+		aliases[i] = endpointAlias(e)
+	}
+	client.SetEndpoints(aliases...)
+	if slices.Equal(client.Endpoints(), aliases) { // otherwise the application has set new endpoints
+		client.SetEndpoints(endpoints...)
+	}
+}
+
+var portSuffix = regexp.MustCompile(`:(\d+/?)$`)
+
+// endpointAlias adds a leading zero to the port of an endpoint, so that gRPC treats it as a different
+// address. It returns a Unix socket unchanged, since no network can drop such a connection.
+func endpointAlias(endpoint string) string {
+	if strings.HasPrefix(endpoint, "unix:") || strings.HasPrefix(endpoint, "unixs:") {
+		return endpoint
+	}
+	return portSuffix.ReplaceAllString(endpoint, ":0$1")
+}
