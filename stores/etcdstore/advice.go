@@ -20,6 +20,9 @@ var minVersion = [3]int{3, 5, 13}
 // nearlyFullPercent is the percentage of the quota at which the database counts as nearly full.
 const nearlyFullPercent = 80
 
+// defaultQuota is etcd's default for --quota-backend-bytes. etcd 3.5 does not report its quota.
+const defaultQuota = 2 << 30
+
 const adviceLimit = 10 * time.Second // for the server's status
 
 // advice holds the warnings derived from the server's status.
@@ -38,22 +41,30 @@ func (s *Store) Advice() []string {
 	return slices.Clone(s.advice.texts)
 }
 
-// loadAdvice queries the status of one cluster member in the background, so that no lock waits for
-// it. If the query fails, there is no advice.
+// loadAdvice examines the cluster in the background, so that no lock waits for it.
 func (s *Store) loadAdvice() {
 	s.advice.once.Do(func() {
 		s.advice.background.Start(adviceLimit, func(ctx context.Context) {
-			maintenance := etcdserverpb.NewMaintenanceClient(s.client().ActiveConnection())
-			status, err := maintenance.Status(ctx, &etcdserverpb.StatusRequest{})
-			if err != nil {
-				return
-			}
-			texts := append(adviceOf(status), s.compactionAdvice(ctx, status.Header.GetRevision())...)
+			texts := s.statusAdvice(ctx)
 			s.advice.mu.Lock()
 			defer s.advice.mu.Unlock()
 			s.advice.texts = texts
 		})
 	})
+}
+
+// statusAdvice returns the advice for the status of one member. Versions 3.6.0 to 3.6.11 show the
+// status only to the root role, so for other users it can check only compaction.
+func (s *Store) statusAdvice(ctx context.Context) []string {
+	status, err := etcdserverpb.NewMaintenanceClient(s.client().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
+	if err == nil {
+		return append(adviceOf(status), s.compactionAdvice(ctx, status.Header.GetRevision())...)
+	}
+	reply, err := s.client().Get(ctx, s.recordKey(), clientv3.WithCountOnly())
+	if err != nil {
+		return nil
+	}
+	return s.compactionAdvice(ctx, reply.Header.GetRevision())
 }
 
 // Range requests traverse deleted keys until they are compacted, so every past waiter
@@ -85,9 +96,13 @@ func adviceOf(status *etcdserverpb.StatusResponse) []string {
 		all = append(all, fmt.Sprintf("in etcd %s, a deposed leader can acknowledge a renewal; upgrade to %d.%d.%d or newer",
 			status.Version, minVersion[0], minVersion[1], minVersion[2]))
 	}
-	if quota := status.DbSizeQuota; quota > 0 && status.DbSizeInUse >= quota/100*nearlyFullPercent {
+	switch quota, used := status.DbSizeQuota, status.DbSizeInUse; {
+	case quota == 0 && used >= defaultQuota/100*nearlyFullPercent && used <= defaultQuota:
+		all = append(all, fmt.Sprintf("the database uses %d MiB, and unless --quota-backend-bytes was raised, it rejects all writes, "+
+			"including releases, at %d MiB; set --auto-compaction-retention and defragment the database", used>>20, defaultQuota>>20))
+	case quota > 0 && used >= quota/100*nearlyFullPercent:
 		all = append(all, fmt.Sprintf("the database uses %d of its %d MiB quota, at which it rejects all writes, "+
-			"including releases; set --auto-compaction-retention and defragment the database", status.DbSizeInUse>>20, quota>>20))
+			"including releases; set --auto-compaction-retention and defragment the database", used>>20, quota>>20))
 	}
 	for _, alarm := range status.Errors {
 		all = append(all, "the server raised an alarm: "+alarm)

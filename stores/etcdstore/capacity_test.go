@@ -1,12 +1,16 @@
 package etcdstore_test
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -138,4 +142,24 @@ func TestMissingCompactionIsReported(t *testing.T) {
 	if advice := etcdstore.CompactionAdvice(s, t.Context(), 50_000); advice != nil {
 		t.Errorf("advice after a compaction: %q", advice)
 	}
+}
+
+// Some versions of etcd 3.6 show their status only to the root role.
+func TestMissingCompactionIsReportedWithoutServerStatus(t *testing.T) {
+	node := testserver.Etcd(t)
+	busyAndRestricted := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if _, ok := req.(*etcdserverpb.StatusRequest); ok {
+			return rpctypes.ErrGRPCPermissionDenied
+		}
+		err := invoke(ctx, method, req, reply, cc, opts...)
+		if read, ok := reply.(*etcdserverpb.RangeResponse); ok && err == nil {
+			read.Header.Revision += 50_000
+		}
+		return err
+	}
+	s := store(t, clientOf(t, clientv3.Config{
+		Endpoints: []string{node.Addr}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(busyAndRestricted)},
+	}))
+	declareNew(t, s)
+	await(t, slack, "advice about compaction", func() bool { return len(s.Advice()) == 1 })
 }

@@ -97,11 +97,18 @@ func TestAdviceReportsVersionQuotaAndAlarms(t *testing.T) {
 	for what, status := range map[string]*etcdserverpb.StatusResponse{
 		"3.5.13 or newer":                 {Version: "3.5.12"},
 		"uses 1700 of its 2048 MiB quota": {Version: "3.7.3", DbSizeInUse: 1700 << 20, DbSizeQuota: 2 << 30},
+		"uses 1800 MiB":                   {Version: "3.5.13", DbSizeInUse: 1800 << 20},
 		"raised an alarm: NOSPACE of 1":   {Version: "3.7.3", Errors: []string{"NOSPACE of 1"}},
 	} {
 		if all := etcdstore.AdviceOf(status); len(all) != 1 || !strings.Contains(all[0], what) {
 			t.Errorf("advice = %q, want one that contains %q", all, what)
 		}
+	}
+}
+
+func TestDatabaseAboveDefaultQuotaGetsNoAdviceIfQuotaIsUnknown(t *testing.T) {
+	if all := etcdstore.AdviceOf(&etcdserverpb.StatusResponse{Version: "3.5.13", DbSizeInUse: 3 << 30}); all != nil {
+		t.Errorf("advice = %q, want none", all)
 	}
 }
 
