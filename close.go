@@ -15,6 +15,12 @@ import (
 // released, pending rollbacks are completed, and clients created by [Open] are closed. Later
 // acquisitions fail with ErrClosed.
 //
+// A lock under which [Locker.Do], [Locker.Elect] or [Locker.Once] is running a function is released
+// only when that function returns. Close cancels the function's context, stops renewing the lease
+// and waits for at most the time that remained on it. If the function is still running then, or
+// when ctx is done, the error names the lock, which is left to expire. A function that itself calls
+// Close should pass its own context, so that Close does not wait for it.
+//
 // Close returns when the shutdown is complete or ctx is done. The error names each lock whose
 // release was not acknowledged by every store; the remaining votes expire with their TTL. It
 // matches [ErrNoQuorum] if too few stores acknowledged, in which case the lock stays held until
@@ -97,16 +103,47 @@ func (l *Lease) endForClose() {
 	}
 }
 
-// releaseForClose releases a lease after endForClose. If hasSlot is true, the lease holds a slot
-// of releaseLimit, which is freed when the release finishes.
+// beginUse keeps Close from releasing the lease until endUse. It fails if the lease has ended,
+// because Close may then have released it already.
+func (l *Lease) beginUse() error {
+	l.d.Lock()
+	defer l.d.Unlock()
+	if l.cause == nil {
+		l.inUse = true
+		return nil
+	}
+	if l.locker.isClosed() {
+		return l.backend().opError("acquire", l.Key(), ErrClosed, l.cause)
+	}
+	return l.opError("acquire", l.cause)
+}
+
+// endUse reverts beginUse. The caller releases l, but not the lease that a promotion returned, so
+// endUse releases that one if Close has skipped it.
+func (l *Lease) endUse() {
+	l.d.Lock()
+	owner := (*Lease)(l.d.Owner().(*leaseOwner))
+	l.inUse, owner.inUse = false, false
+	l.d.Unlock()
+	if owner != l && l.locker.isClosed() {
+		owner.releaseForClose(false)
+	}
+}
+
+// releaseForClose releases a lease after endForClose. A lease that is in use only stops renewing,
+// and stays in Locker.leases until its function releases it or its validity ends. If hasSlot is
+// true, the lease holds a slot of releaseLimit, which is freed when the release finishes.
 func (l *Lease) releaseForClose(hasSlot bool) {
 	l.d.Do(func(now clock.Instant) {
-		switch {
-		case l.machine.Close(now):
-			// The owner is another lease if this one was promoted meanwhile.
-			l.d.Owner().(*leaseOwner).hasReleaseSlot = hasSlot
-		case hasSlot:
-			l.locker.releaseLimit.Leave() // nothing to release, or a concurrent Close is releasing it
+		owner := l.d.Owner().(*leaseOwner) // another lease if this one was promoted meanwhile
+		if owner.inUse {
+			l.machine.BeginClose(now)
+		} else if l.machine.Close(now) {
+			owner.hasReleaseSlot = hasSlot
+			return
+		}
+		if hasSlot {
+			l.locker.releaseLimit.Leave() // nothing to release yet, or a concurrent Close is releasing it
 		}
 	})
 }
@@ -122,10 +159,16 @@ func (l *Lease) leaveReleaseLimit() {
 // errPartialRelease means that a quorum acknowledged a release, so the lock is free, but some stores did not.
 var errPartialRelease = errors.New("lock released, but some stores did not acknowledge")
 
+// errStillRunning means that Close stopped waiting for the function of Do, Elect or Once.
+var errStillRunning = errors.New("the function that holds the lock is still running, so the lock is left to expire")
+
 // leftoverError returns an error if some store may still have a vote for the lock.
 func (l *Lease) leftoverError() error {
 	l.d.Lock()
 	defer l.d.Unlock()
+	if l.inUse && l.release == nil {
+		return l.opError("close", errStillRunning)
+	}
 	switch acknowledged, _, done := l.machine.Quorum().ReleaseState(); {
 	case done && l.machine.Quorum().Unreleased() == 0:
 		return nil

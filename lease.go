@@ -43,6 +43,7 @@ type Lease struct {
 	notifyReleased bool // notify local waiters that the key is free once the driver is unlocked
 	listening      bool // subscribed to changes of the key
 	hasReleaseSlot bool
+	inUse          bool // a function runs under the lock, so Close must not release it; see runHolding
 
 	validUntil    atomic.Int64 // a clock.Instant; in the past once the lease has ended
 	releaseCalled atomic.Bool  // Release was called

@@ -244,7 +244,7 @@ func (l *Lease) transferTo(now clock.Instant, serial uint32, rest []core.Notice)
 	successor.token, successor.started, successor.serial = l.machine.Quorum().Token(), now, l.serial
 	successor.requests, successor.abandoned = l.requests, l.abandoned
 	successor.current.Store(l.backend())
-	successor.change = l.change
+	successor.change, successor.inUse = l.change, l.inUse
 	l.d.SetOwner((*leaseOwner)(successor))
 	if successor.listening = l.listening; l.listening {
 		l.backend().waiters.Replace((*leaseWaiter)(l), (*leaseWaiter)(successor))

@@ -187,8 +187,9 @@ func (l *Locker) Force(ctx context.Context, key string, options ...Option) (*Lea
 
 // Do acquires the lock, calls fn and releases the lock. fn is called only while the lock is held.
 // Its context has ctx's deadline and is canceled when ctx is done or the lock is lost. The lock is
-// released only after fn returns, panics or calls runtime.Goexit. The result joins the errors from
-// fn, a lost lease and the release. If fn was not called, it matches [ErrNotRun].
+// released only after fn returns, panics or calls runtime.Goexit, even if the Locker is closed
+// meanwhile. The result joins the errors from fn, a lost lease and the release. If fn was not
+// called, it matches [ErrNotRun].
 func (l *Locker) Do(ctx context.Context, key string, fn func(context.Context, *Lease) error, options ...Option) error {
 	if fn == nil {
 		return notRun(l.backend().opError("acquire", key, errNoFunction))
@@ -200,18 +201,11 @@ func (l *Locker) Do(ctx context.Context, key string, fn func(context.Context, *L
 	return runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
 }
 
-// heldLock is a lease, or several that are held together.
-type heldLock interface {
-	Context() context.Context
-	Err() error
-	Release(ctx context.Context) error
-}
-
-// runHolding calls fn while h is held, and releases h when fn returns, panics or exits. fn's
-// context carries the values of h's context and the deadline of ctx, and is canceled when h is
-// lost or ctx is done.
-func runHolding(ctx context.Context, h heldLock, fn func(context.Context) error) (err error) {
-	inner, cancel := context.WithCancelCause(h.Context())
+// runHolding calls fn while lease is held, and releases it when fn returns, panics or exits. Until
+// then, [Locker.Close] does not release it. fn's context carries the values of the lease's context
+// and the deadline of ctx, and is canceled when the lease is lost or ctx is done.
+func runHolding(ctx context.Context, lease *Lease, fn func(context.Context) error) (err error) {
+	inner, cancel := context.WithCancelCause(lease.Context())
 	deadline, timed := ctx.Deadline()
 	if timed {
 		var stop context.CancelFunc
@@ -227,12 +221,16 @@ func runHolding(ctx context.Context, h heldLock, fn func(context.Context) error)
 	defer func() {
 		unlink()
 		cancel(nil)
+		lease.endUse()
 		// A panic is not recovered, so it keeps its original stack.
-		if released := h.Release(ctx); !includesLoss(err, released) {
+		if released := lease.Release(ctx); !includesLoss(err, released) {
 			err = errors.Join(err, released)
 		}
 	}()
-	if err = fn(checkedContext{inner, h}); errors.Is(err, ErrNotRun) {
+	if err = lease.beginUse(); err != nil {
+		return notRun(err)
+	}
+	if err = fn(checkedContext{inner, lease}); errors.Is(err, ErrNotRun) {
 		err = ranError{err} // fn did run; the error comes from a nested Do
 	}
 	return err

@@ -40,7 +40,7 @@ type Set struct {
 	resources map[string]*Resource
 	unread    []string
 
-	mu     sync.Mutex // serializes Reload and Close
+	mu     sync.Mutex // held during Reload; guards closed
 	closed bool
 }
 
@@ -195,17 +195,24 @@ func (s *Set) prepare(read map[string]*Settings) (map[string]*livesets.Update, e
 }
 
 // Close closes every resource, after waiting for a Reload in progress. See [quorum.Locker.Close].
+// The resources are closed concurrently, so a function that is slow to stop under a lock of one
+// does not delay the shutdown of the others.
 func (s *Set) Close(ctx context.Context) error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.closed = true
-	var errs []error
-	for _, name := range sortedKeys(s.resources) {
-		r := s.resources[name]
-		if err := errors.Join(r.Close(ctx), r.sets.CloseSets(ctx)); err != nil {
-			errs = append(errs, fmt.Errorf("resource %q: %w", name, err))
-		}
+	s.mu.Unlock() // the functions for which Close waits may call Reload or Close
+	names := sortedKeys(s.resources)
+	errs := make([]error, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() { // exits when the resource is closed or ctx is done
+			r := s.resources[name]
+			if err := errors.Join(r.Close(ctx), r.sets.CloseSets(ctx)); err != nil {
+				errs[i] = fmt.Errorf("resource %q: %w", name, err)
+			}
+		})
 	}
+	all.Wait()
 	return errors.Join(errs...)
 }
 

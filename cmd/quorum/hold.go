@@ -115,8 +115,10 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 			return &exit.Error{Code: r.conflictCode, Err: err}
 		}
 	}
+	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
 		held, err := r.acquire(ctx, s.Locker, key)
+		once, _ = held.(*onceLock)
 		if err != nil {
 			watcher.stop() // the explanation of the error needs the sets to stay as they are
 		}
@@ -124,6 +126,9 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		s.set, s.next = latest.set, latest.next
 		return held, err
 	})
+	if once != nil {
+		defer once.abandon()
+	}
 	switch {
 	case errors.Is(err, errTickCompleted):
 		if onTerminal() && !r.quiet {
@@ -157,7 +162,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 			s.reporter.lossText(key, cause), view.Time(supervisor.Grace))
 	}
 	code, lost := holder.Run(commandEnvironment(os.Environ(), s, held, r.mode(), time.Now()), supervisor, signals)
-	if once, ok := held.(*onceLock); ok {
+	if once != nil {
 		once.end(code, lost)
 	}
 	err = s.release(ctx, held)

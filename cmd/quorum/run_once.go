@@ -134,8 +134,9 @@ func acquireOnce(ctx context.Context, locker *quorum.Locker, key, tick string, o
 func (o *onceLock) end(code int, lost error) {
 	if code != 0 || lost != nil {
 		o.outcome <- errChildFailed
+	} else {
+		o.outcome <- nil
 	}
-	close(o.outcome)
 	for signals := catchSignals(); ; {
 		select {
 		case sig := <-signals:
@@ -148,6 +149,15 @@ func (o *onceLock) end(code int, lost error) {
 			}
 			return
 		}
+	}
+}
+
+// abandon makes Once release the lock without recording the tick, unless end has been called.
+// Otherwise closing the Locker would wait for a child process that was never started.
+func (o *onceLock) abandon() {
+	select {
+	case o.outcome <- errChildFailed:
+	default:
 	}
 }
 

@@ -62,6 +62,18 @@ func testOnce(t *testing.T, set string) {
 	run(t, set, "run", "--once", "", "invoices", "--", "true").expect(64)
 }
 
+// max_hold leaves less of the lease than the margin.
+func TestOnceReleasesTheLockIfTheCommandIsNotStarted(t *testing.T) {
+	t.Setenv("QUORUM_MAX_HOLD", "25s")
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	r := run(t, set, "run", "--ttl", "1m", "--margin", "30s", "--once", "1", "job", "--", "true").expect(exit.Lost)
+	if text := r.stderr.String(); !strings.Contains(text, "was not started") || strings.Contains(text, "still running") {
+		t.Errorf("got %q, want only the reason why the command was not started", text)
+	}
+	run(t, set, "run", "--try", "--once", "1", "job", "--", "sh", "-c", "exit 3").expect(3)
+}
+
 func TestTickOf(t *testing.T) {
 	now := time.Date(2026, 12, 27, 23, 30, 0, 0, time.FixedZone("", -3600))
 	for text, want := range map[string]string{

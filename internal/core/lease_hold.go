@@ -205,15 +205,27 @@ func (l *Lease) Release(now clock.Instant) {
 	l.settle(now)
 }
 
-// Close ends a lease because its Locker is closing. A held lease is reported as lost and is
-// released. A lease that was already lost is released if its votes may remain. Close reports
-// whether it started a release.
-func (l *Lease) Close(now clock.Instant) bool {
+// BeginClose ends a lease because its Locker is closing, but releases nothing, because the holder
+// may still be working. A held lease is reported as lost. Its votes are no longer renewed, and the
+// lease is not done until they are released or may have expired.
+func (l *Lease) BeginClose(now clock.Instant) {
+	l.beginClose(now)
+	l.settle(now)
+}
+
+func (l *Lease) beginClose(now clock.Instant) {
 	l.expire(now)
 	l.closing = true
 	if l.stage == StageHeld {
 		l.lose(LostClosed)
 	}
+}
+
+// Close ends a lease because its Locker is closing. A held lease is reported as lost and is
+// released. A lease that was already lost is released if its votes may remain. Close reports
+// whether it started a release.
+func (l *Lease) Close(now clock.Instant) bool {
+	l.beginClose(now)
 	closes := l.standing
 	if closes {
 		l.Release(now)

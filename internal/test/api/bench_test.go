@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -45,6 +46,17 @@ func acquireRelease(b *testing.B, l *quorum.Locker) {
 			b.Fatal(err)
 		}
 		if err := lease.Release(b.Context()); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+// BenchmarkDo measures the same as BenchmarkAcquireRelease for a function that runs under the lock.
+func BenchmarkDo(b *testing.B) {
+	l := locker(b, 3)
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := l.Do(b.Context(), "k", func(context.Context, *quorum.Lease) error { return nil }); err != nil {
 			b.Fatal(err)
 		}
 	}

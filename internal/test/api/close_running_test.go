@@ -1,0 +1,195 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+type lockedFunc = func(context.Context, *quorum.Lease) error
+
+// lockRunners are the ways to run a function under the lock "k".
+var lockRunners = map[string]func(context.Context, *quorum.Locker, lockedFunc) error{
+	"Do":    func(ctx context.Context, l *quorum.Locker, fn lockedFunc) error { return l.Do(ctx, "k", fn) },
+	"Elect": func(ctx context.Context, l *quorum.Locker, fn lockedFunc) error { return l.Elect(ctx, "k", fn) },
+	"Once":  func(ctx context.Context, l *quorum.Locker, fn lockedFunc) error { return l.Once(ctx, "k", "1", fn) },
+	"Do with a promotion": func(ctx context.Context, l *quorum.Locker, fn lockedFunc) error {
+		return l.Do(ctx, "k", func(ctx context.Context, reader *quorum.Lease) error {
+			writer, err := reader.Promote(ctx)
+			if err != nil {
+				return err
+			}
+			return fn(writer.Context(), writer)
+		}, quorum.Shared())
+	},
+}
+
+func TestCloseReleasesALockOnlyAfterItsFunctionReturns(t *testing.T) {
+	for name, run := range lockRunners {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker()
+				var stopped atomic.Bool
+				var all sync.WaitGroup
+				all.Go(func() {
+					_ = run(t.Context(), l, func(ctx context.Context, lease *quorum.Lease) error {
+						<-ctx.Done()
+						if lost := (*quorum.LostError)(nil); !errors.As(context.Cause(ctx), &lost) || lost.Reason != quorum.LostClosed || lease.Err() == nil {
+							t.Errorf("canceled with %v, and the lease reports %v; want LostClosed", context.Cause(ctx), lease.Err())
+						}
+						time.Sleep(2 * time.Second)
+						stopped.Store(true)
+						return ctx.Err()
+					})
+				})
+				must(t, l, "other")
+				b.settle()
+				start := time.Now()
+				all.Go(func() {
+					if _, err := b.locker().Acquire(t.Context(), "k"); err != nil || !stopped.Load() {
+						t.Errorf("the next client got %v, and the function had stopped: %v", err, stopped.Load())
+					}
+					within(t, "the handover", time.Since(start), 2*time.Second, 2100*time.Millisecond)
+				})
+				all.Go(func() {
+					b.settle()
+					b.checkEmpty("other")
+				})
+				for range 2 {
+					all.Go(func() {
+						if err := l.Close(t.Context()); err != nil {
+							t.Errorf("Close: %v", err)
+						}
+						within(t, "Close", time.Since(start), 2*time.Second, 2*time.Second)
+					})
+				}
+				all.Wait()
+			})
+		})
+	}
+}
+
+func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
+	for _, tc := range []struct {
+		name               string
+		option             quorum.Option
+		timeout, low, high time.Duration
+	}{
+		{"the context ends first", quorum.WaitForever(), time.Second, time.Second, time.Second},
+		{"the lease ends first", quorum.WaitForever(), time.Hour, 12 * time.Second, 13 * time.Second},
+		{"the lease was already lost", quorum.MaxHold(time.Second), time.Hour, 12 * time.Second, 13 * time.Second},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker()
+				stuck, result := make(chan struct{}), make(chan error)
+				go func() { // exits when stuck is closed
+					result <- l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }, tc.option)
+				}()
+				time.Sleep(2 * time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), tc.timeout)
+				defer cancel()
+				start := time.Now()
+				err := l.Close(ctx)
+				within(t, "Close", time.Since(start), tc.low, tc.high)
+				if !strings.Contains(fmt.Sprint(err), `close "k": the function that holds the lock is still running`) ||
+					errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, context.DeadlineExceeded) != (ctx.Err() != nil) {
+					t.Errorf("Close = %v, want an error that names the running function", err)
+				}
+				if n := b.calls(storetest.VerbRelease); n > 0 {
+					t.Errorf("%d releases while the function was running", n)
+				}
+				must(t, b.locker(), "k")
+				within(t, "the expiry", time.Since(start), 13*time.Second, 15*time.Second)
+				close(stuck)
+				if err := <-result; !errors.Is(err, quorum.ErrLost) {
+					t.Errorf("Do = %v, want ErrLost", err)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseFromInsideTheFunctionReturns(t *testing.T) {
+	for name, run := range lockRunners {
+		for _, ownContext := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s/function's context=%v", name, ownContext), func(t *testing.T) {
+				inBubble(t, 3, func(t *testing.T, b *bed) {
+					l := b.locker()
+					_ = run(t.Context(), l, func(ctx context.Context, _ *quorum.Lease) error {
+						start, limit := time.Now(), time.Duration(0)
+						if !ownContext {
+							ctx, limit = context.Background(), 15*time.Second
+						}
+						if err := l.Close(ctx); err == nil || b.storesHolding("k") < 2 {
+							t.Errorf("Close = %v with %d votes left, want an error and a held lock", err, b.storesHolding("k"))
+						}
+						within(t, "Close", time.Since(start), 0, limit)
+						return nil
+					})
+					b.settle()
+					b.checkEmpty("k")
+				})
+			})
+		}
+	}
+}
+
+func TestOnceRecordsAJobThatSucceedsDuringClose(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.locker()
+		var all sync.WaitGroup
+		all.Go(func() {
+			err := l.Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { time.Sleep(3 * time.Second); return nil })
+			if err != nil {
+				t.Errorf("Once: %v", err)
+			}
+		})
+		b.settle()
+		all.Go(func() {
+			err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { return errors.New("it ran again") })
+			if err != nil {
+				t.Errorf("the waiting machine: %v", err)
+			}
+		})
+		if err := l.Close(t.Context()); err != nil {
+			t.Errorf("Close: %v", err)
+		}
+		all.Wait()
+	})
+}
+
+// deadlineHook is a context that calls a function whenever its deadline is read.
+type deadlineHook struct {
+	context.Context
+	hook func()
+}
+
+func (c deadlineHook) Deadline() (time.Time, bool) {
+	c.hook()
+	return c.Context.Deadline()
+}
+
+// Do reads the deadline between acquiring the lock and calling the function.
+func TestDoDoesNotCallItsFunctionAfterCloseReleasedTheLock(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.locker()
+		ctx := deadlineHook{t.Context(), func() {
+			if b.storesHolding("k") >= 2 {
+				_ = l.Close(t.Context())
+			}
+		}}
+		err := l.Do(ctx, "k", func(context.Context, *quorum.Lease) error { t.Error("the function was called"); return nil })
+		if !errors.Is(err, quorum.ErrNotRun) || !errors.Is(err, quorum.ErrClosed) {
+			t.Errorf("Do = %v, want ErrNotRun and ErrClosed", err)
+		}
+	})
+}
