@@ -8,10 +8,11 @@ export QUORUM_SIM_SEED ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null || e
 all := github.com/quorumlock/quorum/...
 
 TIME ?= 30m
+SIM_TIME ?= 10m
 SEED ?= $(QUORUM_SIM_SEED)
 TTL ?= 3s
 
-.PHONY: help check test test-integration test-matrix soak race sim torture fuzz oldest bench benchmarks servers clean
+.PHONY: help check test test-integration test-matrix soak race sim sim-protocol torture fuzz oldest bench benchmarks servers clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-18s%s\n", $$1, $$2 }'
@@ -39,7 +40,10 @@ soak: ## run all tests at full size, which takes an hour or two
 race: ## run the race detector on the root module and the Redis store, or on STORE
 	@scripts/test race $(STORE)
 
-sim: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORUM_SIM_SEEDS select the seeds
+sim: ## simulate the whole library for SIM_TIME (10m), starting at a seed that SEED selects
+	go test -vet=off -count=1 -timeout 0 -v ./internal/test/simulation -seed-from $(SEED) -for $(SIM_TIME)
+
+sim-protocol: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORUM_SIM_SEEDS select the seeds
 	go test -timeout 10m -v ./internal/sim/...
 
 torture: ## inject the faults of SEED into real servers for TIME (30m); raise TTL (3s) on a busy machine

@@ -267,9 +267,6 @@ func open(ctx context.Context, name string, s *Settings, openers []quorum.Opener
 	return r, nil
 }
 
-// testOptions lets tests run the Lockers on a fake clock.
-var testOptions []quorum.Option
-
 func openSet(ctx context.Context, name string, s *Settings, openers []quorum.Opener) (*livesets.Set, error) {
 	if s.storesErr != nil {
 		return nil, s.storesErr
@@ -281,7 +278,7 @@ func openSet(ctx context.Context, name string, s *Settings, openers []quorum.Ope
 	if err != nil {
 		return nil, fmt.Errorf("resource %q: stores: %w", name, err)
 	}
-	locker, err := quorum.New(store, append(s.Options(), testOptions...)...)
+	locker, err := quorum.New(store, append(s.Options(), livesets.TestOptions...)...)
 	if err != nil {
 		return nil, errors.Join(s.explain(name, err), store.Close())
 	}

@@ -3,6 +3,7 @@ package config
 import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/machinestores/livesets"
 )
 
 // SetSystemFile replaces /etc/quorum/stores with path, and /etc/quorum/quorum.yaml with path+".yaml".
@@ -17,6 +18,6 @@ func Fields() []string { return sortedKeys(fields) }
 
 // SetOptions adds options to the Lockers that are opened until restore is called.
 func SetOptions(options ...quorum.Option) (restore func()) {
-	testOptions = options
-	return func() { testOptions = nil }
+	livesets.TestOptions = options
+	return func() { livesets.TestOptions = nil }
 }

@@ -1,0 +1,120 @@
+package simulation
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// Keys. Workloads that need more than a plain lock have one of their own.
+const (
+	plainPrefix  = "key"
+	semaphoreKey = "semaphore"
+	leaderKey    = "leader"
+	jobKey       = "job"
+	valueKey     = "value"
+	probeKey     = "probe"
+)
+
+const (
+	minHold           = 2 * time.Second
+	maxHold           = 4 * time.Second
+	heartbeatInterval = 3 * time.Second
+	stopLimit         = 2 * time.Second // the longest time that a function takes to return after cancellation
+)
+
+// call is one use of the API by a workload, from the acquisition until the release.
+type call struct {
+	client   *client
+	random   *random
+	workload feature
+	key      string
+	ctx      context.Context
+	cancel   context.CancelFunc
+
+	options []quorum.Option
+	ttl     time.Duration // zero selects the Locker's default
+	hold    time.Duration // how long the lock is to be held
+	slots   int
+	// These report which options are set.
+	timeout, noRenew, heartbeat, minHold, maxHold bool
+
+	// history.mu guards the remaining fields.
+	span
+	waitingSince time.Duration // never, unless the call waits for a lock
+	acquired     bool
+	leader       string // the latest report of WatchLeader
+}
+
+// work performs one call of a workload.
+func (c *client) work(r *random, workload feature) {
+	s := c.sim
+	k := &call{client: c, random: r, workload: workload, span: span{s.now(), never}, waitingSince: never, slots: s.slots}
+	k.ctx, k.cancel = context.WithCancel(c.ctx)
+	defer k.cancel()
+	if s.on.sometimes(r, useCancel, 3) {
+		defer time.AfterFunc(r.upTo(pick(r, 4*c.latency, time.Second, 8*time.Second)), k.cancel).Stop()
+	}
+	run := k.prepare()
+	s.history.locked(func() { s.history.calls = append(s.history.calls, k) })
+	s.tracef("%v calls %s on %s with %v", c, workload, k.key, k.options)
+	run()
+	c.clock.awaitResume()
+	s.history.locked(func() { k.to, k.waitingSince = s.now(), never })
+}
+
+// drawOptions selects the options that suit any acquisition.
+func (k *call) drawOptions() {
+	s, r := k.client.sim, k.random
+	k.hold = r.upTo(pick(r, 0, time.Second, 4*time.Second, 2*s.length))
+	if s.on.sometimes(r, useOptions, 2) {
+		k.ttl = pick(r, shortestTTL, s.timeline.lowestMaxTTL(s.instant()))
+		k.options = append(k.options, quorum.TTL(k.ttl))
+		if k.timeout = r.oneIn(3); k.timeout {
+			k.options = append(k.options, quorum.Wait(pick(r, 0, 3*time.Second)))
+		} else {
+			k.options = append(k.options, pick(r, quorum.FailOnOutage(), quorum.RenewEvery(shortestTTL/3), quorum.AskOrder(drawOrder(r)), quorum.WaitForever()))
+		}
+	}
+	k.minHold = k.maybeAdd(useMinHold, quorum.MinHold(minHold))
+	k.maxHold = k.maybeAdd(useMaxHold, quorum.MaxHold(maxHold))
+}
+
+// drawHolderOptions selects the options that need the cooperation of the holder.
+func (k *call) drawHolderOptions() {
+	k.heartbeat = k.maybeAdd(useHeartbeat, quorum.Heartbeat(heartbeatInterval))
+	k.noRenew = k.workload != workOnce && k.maybeAdd(useNoRenew, quorum.NoRenew())
+}
+
+func (k *call) maybeAdd(f feature, option quorum.Option) bool {
+	add := k.client.sim.on.sometimes(k.random, f, 3)
+	if add {
+		k.options = append(k.options, option)
+	}
+	return add
+}
+
+func drawOrder(r *random) quorum.Order {
+	return pick(r, quorum.QuorumAtOnce, quorum.InOrder, quorum.FirstThenRest, quorum.AllAtOnce)
+}
+
+// beginWaiting records that the call is about to wait for its lock.
+func (k *call) beginWaiting() {
+	s := k.client.sim
+	s.history.locked(func() { k.waitingSince = s.now() })
+}
+
+// operation is one method call whose error is judged.
+type operation struct {
+	name   string
+	call   *call
+	client *client // differs from that of the call after a handover
+	ctx    context.Context
+	begin  time.Duration
+	ttl    time.Duration // the TTL that it requested, if any
+}
+
+func (k *call) begin(name string) *operation {
+	return &operation{name, k, k.client, k.ctx, k.client.sim.now(), k.ttl}
+}

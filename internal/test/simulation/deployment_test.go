@@ -1,0 +1,76 @@
+package simulation
+
+import (
+	"slices"
+	"sync"
+)
+
+// change is a membership change that the operator has announced. Its mutable fields are guarded by
+// deployment.mu.
+type change struct {
+	plannedChange
+	required bool // the stores may reject clients that do not follow it
+	opened   bool
+}
+
+// deployment tracks the running processes and the configuration that new clients receive.
+type deployment struct {
+	mu        sync.Mutex
+	current   storeSet
+	change    *change // nil between changes
+	clients   []*client
+	operators []*process
+}
+
+func (d *deployment) locked(f func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f()
+}
+
+func (d *deployment) runningClients() []*client {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.clients)
+}
+
+func (d *deployment) processes() []*process {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	all := slices.Clone(d.operators)
+	for _, c := range d.clients {
+		all = append(all, c.process)
+	}
+	return all
+}
+
+// sets returns the current set, and the new one during a change.
+func (d *deployment) sets() []storeSet {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.change == nil || d.change.result() == d.current && d.change.opened {
+		return []storeSet{d.current}
+	}
+	return []storeSet{d.current, d.change.to}
+}
+
+// join adds a client in place of previous, which may be nil. It returns the sets with which the
+// client starts, which are equal unless it must follow a change.
+func (d *deployment) join(c, previous *client, r *random) (from, to storeSet) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clients = append(slices.DeleteFunc(d.clients, func(o *client) bool { return o == previous }), c)
+	switch c.follows = d.change; {
+	case d.change == nil:
+		return d.current, d.current
+	case d.change.opened && r.oneIn(2):
+		return d.change.to, d.change.to
+	}
+	return d.change.from, d.change.to
+}
+
+func (d *deployment) isOpened(c *change) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return c.opened
+}

@@ -1,0 +1,39 @@
+// Package simulation tests the whole library under random workloads, membership changes and
+// faults. It drives real Lockers through the public API, on memory stores and in virtual time.
+// docs/simulation.md explains how to run it.
+//
+// # A run
+//
+// Each seed is one testing/synctest bubble. The seed selects a random subset of all features
+// (swarm testing), because a bug often shows only if most other features are absent. A run has
+// four phases:
+//
+//  1. Clients run their workloads while faults are injected and an operator changes the set.
+//  2. The faults heal, and the operator must finish.
+//  3. Clients start no more calls, and every waiting call must return.
+//  4. Every client must be fully functional. After Close, nothing may be left running.
+//
+// Each process reaches each store through its own link, which applies the network faults. The
+// timeline records every fault as an interval on a process and a set of stores. The history records
+// what the clients observed.
+//
+// # Oracles
+//
+// The safety oracles check the guarantees of docs/safety.md. The availability oracles are strict:
+// every error, lost lease and stall is a failure unless the timeline or the history explains it.
+// Each kind of explanation is an excuse, and each excuse quotes the sentence of the manual that
+// permits the outcome. There is no list of known bugs, and the workloads avoid only what the manual
+// forbids. If a run fails, fix the library. Add an excuse only for documented behavior.
+//
+// # Reproducibility
+//
+// The seed determines the scenario, the owner IDs and a separate random stream for each actor and
+// link. It does not determine the order of goroutines that are runnable at the same instant, or the
+// library's jitter. Most failures recur on the first attempt, and the printed command repeats the
+// seed until one does.
+//
+// # Limits
+//
+// Virtual time stops while a goroutine waits for a mutex, so a client never reconfigures and closes
+// its Locker concurrently. Real backends, the CLI and the middleware are not involved.
+package simulation

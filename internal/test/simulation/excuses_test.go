@@ -1,0 +1,140 @@
+package simulation
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// excuse is a class of unwelcome outcomes that the manual permits.
+type excuse struct {
+	name     string
+	page     string // relative to the root of the repository
+	sentence string // quoted without markup
+}
+
+var excuses []*excuse
+
+func permit(name, page, sentence string) *excuse {
+	e := &excuse{name, page, sentence}
+	excuses = append(excuses, e)
+	return e
+}
+
+// These are all the outcomes that the oracles accept besides success.
+var (
+	// Outcomes that the caller has asked for.
+	excuseCanceled = permit("canceled", "docs/waiting.md",
+		"By default, Acquire and Do keep retrying until the context is done")
+	excuseClosed = permit("closed", "docs/errors.md",
+		"LostClosed means that the Locker was closed while the lock was held.")
+	excuseStillRunning = permit("function outlasts Close", "close.go",
+		"If the function is still running then, or when ctx is done, the error names the lock, which is left to expire.")
+	excuseJobError = permit("failed job", "once.go",
+		"If fn fails, Once returns its error, and the next call on any machine runs it again.")
+	excuseAgain = permit("Again", "once.go",
+		"Again makes Locker.Once run fn even if the tick has completed or is too old to check.")
+	excuseForce = permit("Force", "docs/safety.md",
+		"If you take a lock away from its holder with Force, the only guarantee that still applies is that fencing tokens increase (C1).")
+	excuseMaxHold = permit("MaxHold", "docs/primitives.md",
+		"The option quorum.MaxHold(d) ends the lease once it has been held for d.")
+	excuseMinHold = permit("MinHold", "options.go",
+		"MinHold keeps a lock held until d after it was requested, even if it is released earlier.")
+	excuseHeartbeat = permit("Heartbeat", "docs/primitives.md",
+		"The option quorum.Heartbeat(d) ends the lease if the holder does not call Lease.Heartbeat at least once every d.")
+	excuseNoRenew = permit("NoRenew", "options.go",
+		"The lease expires after its TTL unless the holder calls Lease.Extend.")
+	excuseYield = permit("preferred candidate", "docs/primitives.md",
+		"If a preferred candidate is waiting and the leader is not preferred, the leader's context is canceled within about a second.")
+	excuseTTLLimit = permit("TTL above MaxTTL", "options.go",
+		"The TTL must be at least every store's minimum and at most MaxTTL.")
+
+	// Outcomes that other clients cause.
+	excuseContention = permit("contention", "docs/safety.md",
+		"ErrHeld means that another owner holds the lock.")
+	excuseSlotCount = permit("different slot count", "docs/primitives.md",
+		"A client that uses a different n while any slot is held receives ErrMismatch.")
+	excuseStoresDisagree = permit("no agreement on a leader", "elect.go",
+		"ErrNoQuorum if too few stores responded or they disagree, as during a handover")
+	excuseOvertaken = permit("overtaken write", "docs/primitives.md",
+		"Once a later holder has read or written the value, an earlier holder that has lost the lock can no longer change the value.")
+
+	// Outcomes that faults cause.
+	excuseOutage = permit("outage", "docs/safety.md",
+		"If a majority of the stores is unavailable, acquisitions wait or fail with ErrNoQuorum.")
+	excuseSlowAcquisition = permit("slow acquisition", "docs/design.md",
+		"An attempt that has not reached a quorum by the deadline fails.")
+	excuseNoRenewal = permit("no renewal", "docs/safety.md",
+		"Current holders cannot renew, so they lose their locks when their leases expire.")
+	excusePause = permit("pause", "docs/safety.md",
+		"If a holder is paused for longer than the time remaining on its lease, the holder loses the lock.")
+	excuseLostLease = permit("operation on a lost lease", "docs/design.md",
+		"A lost lease never becomes valid again, so the client must acquire the lock anew.")
+	excuseYoungLease = permit("young lease", "docs/design.md",
+		"After holding the lock for 200 ms, the client also requests the votes of the remaining stores, so that the lease can survive a store failure.")
+	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
+		"LostQuorum means that too few stores still have a record of the lease")
+	excuseRejectedRepair = permit("rejected repair", "store.go",
+		"KindRepair uses the given token, and is rejected if the key's counter is already higher.")
+	excuseStrayVotes = permit("stray votes", "docs/safety.md",
+		"If a holder crashes, or a failed acquisition cannot be rolled back, the votes that remain in the stores expire with the TTL.")
+	excuseUnacknowledged = permit("unacknowledged release", "docs/errors.md",
+		"returns an error if any store fails to acknowledge a release")
+	excuseResumeTooLate = permit("late Resume", "lease.go",
+		"Until then, the lock stays held for at most its TTL.")
+	excuseNotRecorded = permit("completion not recorded", "docs/jobs.md",
+		"If the completion still cannot be recorded, Once returns ErrNotRemembered")
+	excuseValueLoss = permit("lost value", "docs/safety.md",
+		"values can be lost if a store loses its data while too few other stores are available to restore them")
+
+	// Outcomes of membership changes.
+	excuseUnconfigured = permit("client without the new set", "docs/operations.md",
+		"A client that is configured with only the old set loses its leases when the change reaches joined. Its later acquisitions fail with ErrMismatch.")
+	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
+		"The command reports any unreachable stores, which are brought up to date when they return.")
+	excuseChangeRepeated = permit("command must be repeated", "docs/operations.md",
+		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
+	excuseUnknownStage = permit("edit at an unknown stage", "docs/configuration.md",
+		"If your edit to the file is not safe at that stage, Reload returns an error and changes nothing.")
+)
+
+// when returns e if its condition holds, and nil otherwise.
+func (e *excuse) when(condition bool) *excuse {
+	if condition {
+		return e
+	}
+	return nil
+}
+
+// excuse counts a use of e.
+func (s *simulation) excuse(e *excuse) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.excused[e]++
+}
+
+// require records a failure unless the outcome has an excuse.
+func (s *simulation) require(class string, e *excuse, format string, args ...any) {
+	if e == nil {
+		s.fail(class, format, args...)
+		return
+	}
+	s.excuse(e)
+}
+
+// If this test fails because a sentence was reworded, update the quotation. If the sentence was
+// removed, remove the excuse.
+func TestExcusesQuoteTheManual(t *testing.T) {
+	markup := regexp.MustCompile("\\]\\([^)]*\\)|[][`*]|(?m)^\\s*//")
+	for _, e := range excuses {
+		page, err := os.ReadFile(filepath.Join("..", "..", "..", e.page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := strings.Join(strings.Fields(markup.ReplaceAllString(string(page), "")), " "); !strings.Contains(text, e.sentence) {
+			t.Errorf("excuse %q: %s does not say %q", e.name, e.page, e.sentence)
+		}
+	}
+}

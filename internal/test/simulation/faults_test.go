@@ -1,0 +1,131 @@
+package simulation
+
+import (
+	"context"
+	"time"
+)
+
+// injectFaults injects faults at random times for the length of the scenario, and then heals them.
+func (s *simulation) injectFaults() {
+	for {
+		time.Sleep(min(s.faultRandom.upTo(s.gap), s.length-s.now()))
+		if s.now() >= s.length {
+			break
+		}
+		s.injectFault(nil)
+	}
+	s.timeline.end(s.now(), func(f *fault) bool { return f.network != "" && f.to < never })
+	s.tracef("HEALED")
+}
+
+func (s *simulation) healed() bool { return s.now() >= s.length }
+
+// injectFault starts a random fault. If the fault concerns one process, that is p unless p is nil.
+func (s *simulation) injectFault(p *process) {
+	r, scopes := s.faultRandom, s.on.among(scopeFeatures)
+	if len(scopes) == 0 || s.healed() {
+		return
+	}
+	if p == nil {
+		p = pick(r, s.deployment.processes()...)
+	}
+	set := pick(r, s.deployment.sets()...)
+	one := only(pick(r, set.stores.ids()...))
+	kind := pick(r, append(s.on.among(networkFeatures), netRefuse)...)
+	length := r.upTo(pick(r, time.Second/2, 2*time.Second, set.maxTTL/2, set.maxTTL, 2*set.maxTTL))
+	switch pick(r, scopes...) {
+	case faultLink:
+		s.breakNetwork(p, one, kind, length)
+	case faultStore:
+		s.breakNetwork(nil, one, kind, length)
+	case faultPartition:
+		s.breakNetwork(p, pick(r, allStores, set.stores, set.stores&^one), kind, length)
+	case faultOutage:
+		s.breakNetwork(nil, pick(r, set.stores, set.stores&^one), kind, length)
+	case faultPause:
+		if length = min(length, s.length-s.now()); p.clock.pause(length) {
+			s.tracef("FAULT %v pauses for %v", p, length)
+			s.timeline.add(fault{span: span{s.now(), s.now() + length}, process: p, stores: allStores, effect: paused})
+		}
+	case faultDataLoss:
+		if set.hasQuorumWithout(one) && s.timeline.affected(nil, s.instant(), recovering) == 0 {
+			s.loseData(one)
+		}
+	case faultMassLoss:
+		s.loseData(pick(r, set.stores, set.stores&^one, set.stores&storeMask(r.next())))
+	}
+}
+
+func (s *simulation) breakNetwork(p *process, stores storeMask, kind feature, length time.Duration) {
+	s.tracef("FAULT %s from %v to %v for %v", kind, p, stores, length)
+	f := fault{span: span{s.now(), s.now() + length}, process: p, stores: stores, effect: unreachable, network: kind}
+	if kind == netDuplicate {
+		f.effect = strayVotes
+	}
+	s.timeline.add(f)
+}
+
+// loseData restarts the stores, usually without their data.
+func (s *simulation) loseData(stores storeMask) {
+	for _, id := range stores.ids() {
+		keep := s.faultRandom.oneIn(3)
+		s.tracef("FAULT %s restarts, keeping its data: %v", storeName(id), keep)
+		s.beginRecovery(id)
+		s.stores[id].Restart(keep)
+	}
+}
+
+func (s *simulation) beginRecovery(store int) {
+	s.timeline.add(fault{span: span{s.now(), never}, stores: only(store), effect: recovering})
+}
+
+func (s *simulation) endRecovery(store int) {
+	s.timeline.end(s.now(), func(f *fault) bool { return f.effect == recovering && f.stores == only(store) })
+}
+
+// abandonVotes records that p leaves votes behind that only expire.
+func (s *simulation) abandonVotes(p *process) {
+	s.timeline.add(fault{span: s.instant(), process: p, stores: allStores, effect: strayVotes})
+}
+
+// stageChanged is called when a request of p has moved a store to another stage. Bugs cluster
+// around these moments, so it wakes idle clients and may inject a fault.
+func (s *simulation) stageChanged(p *process) {
+	if !s.on[changeWakesClients] {
+		return
+	}
+	next := make(chan struct{})
+	close(*s.nextStage.Swap(&next))
+	if s.faultRandom.oneIn(8) {
+		s.injectFault(pick(s.faultRandom, p, nil))
+	}
+}
+
+// idle is like sleep, but may end early at a stage transition.
+func (s *simulation) idle(ctx context.Context, r *random, d time.Duration) bool {
+	var stage chan struct{}
+	if r.oneIn(2) {
+		stage = *s.nextStage.Load()
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-stage:
+	case <-timer.C:
+	}
+	return ctx.Err() == nil
+}
+
+// sleep waits for d or until ctx is done, and reports whether ctx is still live.
+func sleep(ctx context.Context, d time.Duration) bool {
+	if d > 0 {
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+		}
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,180 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// holding is a lease as the oracles see it.
+type holding struct {
+	*quorum.Lease
+	call      *call
+	client    *client
+	requested time.Duration // no request for it was sent earlier
+	since     time.Duration // when the client received it
+	ttl       time.Duration // its validity at that time
+
+	// history.mu guards the remaining fields.
+	longestTTL    time.Duration
+	running       bool          // a function of Do, Elect or Once runs under it
+	guaranteed    time.Duration // the latest time until which Remaining has promised the lock
+	extendedUntil time.Duration // with NoRenew: when it may expire
+	heartbeatDue  time.Duration
+	demoting      bool
+}
+
+// validity returns for how long the lease is still valid in true time, even if its process is paused.
+func (h *holding) validity() time.Duration { return h.Remaining() - h.client.clock.lag() }
+
+func (h *holding) begin(name string) *operation {
+	op := h.call.begin(name)
+	op.client, op.ttl = h.client, 0
+	return op
+}
+
+// track checks a new lease and watches for its end.
+func (k *call) track(c *client, lease *quorum.Lease) *holding {
+	h := k.newHolding(c, lease)
+	c.sim.checkToken(h)
+	c.sim.checkExclusion(h)
+	return h
+}
+
+func (k *call) newHolding(c *client, lease *quorum.Lease) *holding {
+	s := c.sim
+	c.clock.awaitResume()
+	ttl := lease.Remaining()
+	h := &holding{Lease: lease, call: k, client: c, since: s.now(), ttl: ttl, longestTTL: ttl}
+	s.history.locked(func() {
+		h.requested, h.guaranteed, h.extendedUntil, h.heartbeatDue = k.from, h.since+ttl, h.since+ttl, h.since+min(ttl, heartbeatInterval)
+		k.waitingSince, k.acquired = never, true
+	})
+	s.tracef("%v HOLDS %s, %v, token %d, for %v", c, lease.Key(), lease.Mode(), lease.Token(), ttl)
+	context.AfterFunc(lease.Context(), func() { s.judgeEnd(h) })
+	return h
+}
+
+// use works under a lease until the call has held it for long enough. It returns the lease that
+// must be released, which differs from h after a promotion or a handover.
+func (k *call) use(ctx context.Context, h *holding) *holding {
+	s, r := k.client.sim, k.random
+	stuck := r.oneIn(5) // it neither extends the lease nor sends heartbeats
+	for end := s.now() + k.hold; ; {
+		h.client.clock.awaitResume()
+		s.checkLimits(h)
+		if k.heartbeat && !stuck {
+			h.Heartbeat()
+		}
+		s.history.locked(func() {
+			if h.guaranteed = max(h.guaranteed, s.now()+h.validity()); h.validity() > 0 && !stuck {
+				h.heartbeatDue = s.now() + heartbeatInterval
+			}
+		})
+		plain := k.workload == workAcquire && !k.noRenew && !k.heartbeat && !k.minHold && !k.maxHold
+		switch {
+		case k.workload == workValues:
+			h.readAndWrite()
+		case k.noRenew && !stuck, s.on.sometimes(r, useExtend, 3):
+			h.extend()
+		case plain && s.on.sometimes(r, useConvert, 3):
+			h = h.convert()
+		case plain && s.on.sometimes(r, useHandover, 4):
+			h = h.handOver()
+		}
+		step := min(end-s.now(), time.Second/4+r.upTo(time.Second))
+		if step <= 0 || h.Err() != nil || s.working.Err() != nil || !s.idle(ctx, r, step) {
+			h.client.clock.awaitResume()
+			return h
+		}
+	}
+}
+
+func (h *holding) extend() {
+	s, r, op := h.client.sim, h.call.random, h.begin("Extend")
+	allowed := s.timeline.lowestMaxTTL(s.instant())
+	op.ttl = pick(r, time.Second, shortestTTL, allowed, allowed, pick(r, s.maxTTLs...))
+	err := h.Extend(op.ctx, op.ttl)
+	s.history.locked(func() {
+		if h.longestTTL = max(h.longestTTL, op.ttl); err == nil && h.validity() > 0 {
+			h.extendedUntil = s.now() + h.validity()
+		}
+	})
+	if op.judgeOnLease(h, err); err == nil {
+		s.checkExtension(h, op)
+	}
+}
+
+// convert demotes a writer or promotes a reader.
+func (h *holding) convert() *holding {
+	s := h.client.sim
+	if h.Mode() == quorum.ModeExclusive {
+		s.history.locked(func() { h.demoting = true })
+		op := h.begin("Demote")
+		err := h.Demote(context.Background())
+		s.history.locked(func() { h.demoting = err != nil })
+		op.judgeOnLease(h, err)
+		return h
+	}
+	op := h.begin("Promote")
+	writer, err := h.Promote(op.ctx)
+	if op.judgeOnLease(h, err); err != nil {
+		return h
+	}
+	return h.call.track(h.client, writer)
+}
+
+// handOver passes the lease to a random client.
+func (h *holding) handOver() *holding {
+	s := h.client.sim
+	to := pick(h.call.random, s.deployment.runningClients()...)
+	if <-to.started; to.locker == nil {
+		return h
+	}
+	h.client.clock.awaitResume()
+	op, expires := h.begin("Marshal"), s.now()+h.validity()
+	data, err := h.Marshal()
+	if op.judgeOnLease(h, err); err != nil {
+		return h
+	}
+	s.tracef("%v hands %s over to %v", h.client, h.Key(), to)
+	op.name, op.client, op.ctx = "Resume", to, context.Background()
+	lease, err := to.locker.Resume(op.ctx, data)
+	if err != nil {
+		op.judgeResume(h, expires, err)
+		s.abandonVotes(h.client.process)
+		return h
+	}
+	if lease.Token() != h.Token() || lease.Mode() != h.Mode() {
+		s.fail("safety/resumed token", "%v resumed token %d as %d", to, h.Token(), lease.Token())
+	}
+	resumed := h.call.newHolding(to, lease)
+	s.checkExclusion(resumed)
+	return resumed
+}
+
+// readAndWrite uses the lock value. Values sort in the order in which they must take effect.
+func (h *holding) readAndWrite() {
+	s, op := h.client.sim, h.begin("Lease.Value")
+	var newest string
+	s.history.locked(func() { newest = max(s.history.written, s.history.read) })
+	got, err := h.Value(op.ctx)
+	if op.judgeOnLease(h, err); err == nil && h.validity() > 0 {
+		if got < newest {
+			s.judgeLostValue("safety/stale Lease.Value", "%v read %q after %q", h.client, got, newest)
+		}
+		s.history.locked(func() { s.history.read = max(s.history.read, got) })
+	}
+
+	op = h.begin("SetValue")
+	value := fmt.Sprintf("%016d.%013d", h.Token(), s.now())
+	err = h.SetValue(op.ctx, value)
+	if op.judgeOnLease(h, err); err == nil {
+		s.history.locked(func() { s.history.written = max(s.history.written, value) })
+	} else if errors.Is(err, quorum.ErrLost) && h.validity() > 0 {
+		s.fail("error/SetValue/overtaken while valid", "%v: %v", h.client, err)
+	}
+}

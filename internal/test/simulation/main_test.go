@@ -1,0 +1,126 @@
+package simulation
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"os"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"runtime/pprof"
+	"strings"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/machinestores/isolated"
+	"github.com/quorumlock/quorum/internal/soak"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the first seed")
+	seedLabel = flag.String("seed-from", "", "derive the first seed from this `text`, such as a commit hash")
+	seedCount = flag.Int("seeds", soak.Pick(400, 50000), "the number of seeds")
+	duration  = flag.Duration("for", 0, "run seeds for this long, instead of a fixed number")
+	repeat    = flag.Int("repeat", 1, "run each seed up to this many times, until it fails")
+	trace     = flag.String("trace", "", "stop at the first failure whose class matches this `regexp`, and print the trace of its run")
+	without   = flag.String("without", "", "disable these comma-separated `features`, to simplify a failing run")
+)
+
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // Lockers without an observer log outages
+	// A run keeps little memory alive, so the default settings would collect garbage constantly.
+	debug.SetGCPercent(1600)
+	// One thread is the fastest, and makes seeds more reproducible. The flag -cpu overrides it.
+	runtime.GOMAXPROCS(1)
+	// A panic in the library then prints the labels of its goroutine, which include the seed.
+	_ = os.Setenv("GODEBUG", "tracebacklabels=1,"+os.Getenv("GODEBUG"))
+	enlargeStacks()
+	os.Exit(isolated.Run(m))
+}
+
+func TestSimulation(t *testing.T) {
+	first := *firstSeed
+	if *seedLabel != "" {
+		hash := fnv.New32a()
+		hash.Write([]byte(*seedLabel))
+		first = uint64(hash.Sum32())
+	}
+	traced, summary := regexp.MustCompile(*trace), newSummary(first)
+	more := func() bool { return summary.seeds < *seedCount }
+	if *duration > 0 {
+		more = func() bool { return time.Since(summary.started) < *duration }
+	}
+	for seed := first; more(); seed++ {
+		var s *simulation
+		for range *repeat {
+			s = simulate(t, seed)
+			for _, f := range s.failures {
+				if s.tracing && traced.MatchString(f.class) {
+					fmt.Println(strings.Join(s.trace, "\n"))
+					t.Fatalf("seed %d: %s %s", seed, f.class, f.detail)
+				}
+			}
+			if len(s.failures) > 0 && !s.tracing {
+				break
+			}
+		}
+		summary.add(seed, s)
+	}
+	summary.report(t)
+}
+
+// rerunCommand returns a command that repeats a seed until it fails with a class, and traces it.
+func rerunCommand(seed uint64, class string) string {
+	command := fmt.Sprintf("go test ./internal/test/simulation -run TestSimulation -seed %d -seeds 1 -repeat 200 -trace '%s'", seed, class)
+	if *without != "" {
+		command += " -without " + *without
+	}
+	return command
+}
+
+// realTimeLimit bounds a run in which virtual time has stopped.
+const realTimeLimit = 2 * time.Minute
+
+// simulate runs one seed.
+func simulate(t *testing.T, seed uint64) *simulation {
+	r := newRandom(seed)
+	on := drawFeatures(r)
+	for name := range strings.SplitSeq(*without, ",") {
+		delete(on, feature(name))
+	}
+	s := &simulation{scenario: drawScenario(r, on), tracing: *trace != "", history: newHistory(), excused: map[*excuse]int{}}
+	watchdog := time.AfterFunc(realTimeLimit, func() {
+		debug.SetTraceback("all")
+		panic("virtual time has stopped; look for a goroutine that spins or waits for a mutex: " + rerunCommand(seed, "."))
+	})
+	defer watchdog.Stop()
+	defer func() {
+		if cause := recover(); cause != nil { // the bubble has ended with blocked goroutines
+			s.failures = append(s.failures, failure{"leak/goroutines", fmt.Sprintf("%v\n%s", cause, goroutinesOf(seed))})
+		}
+	}()
+	pprof.Do(context.Background(), pprof.Labels("rerun", rerunCommand(seed, ".")), func(context.Context) {
+		synctest.Test(t, func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed) // for owner IDs
+			s.run(r)
+		})
+	})
+	return s
+}
+
+// goroutinesOf returns the stacks of the goroutines that a seed has started.
+func goroutinesOf(seed uint64) string {
+	buffer := make([]byte, 4<<20)
+	var found []string
+	for stack := range strings.SplitSeq(string(buffer[:runtime.Stack(buffer, true)]), "\n\n") {
+		if strings.Contains(stack, fmt.Sprintf("-seed %d ", seed)) {
+			found = append(found, stack)
+		}
+	}
+	return strings.Join(found, "\n\n")
+}

@@ -1,0 +1,197 @@
+package simulation
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// operate performs the planned changes one after another. The operator makes mistakes that the
+// manual declares harmless, but keeps the rules in docs/operations.md.
+func (s *simulation) operate(ctx context.Context, r *random) {
+	for i, planned := range s.changes {
+		if !sleep(ctx, r.upTo(pick(r, 0, time.Second, s.length/2))) {
+			return
+		}
+		s.performChange(ctx, r, &change{plannedChange: planned}, s.changes[i+1:])
+	}
+}
+
+func (s *simulation) performChange(ctx context.Context, r *random, c *change, later []plannedChange) {
+	s.tracef("CHANGE %v to %v, abandon %v", c.from, c.to, c.abandon)
+	var clients []*client
+	s.deployment.locked(func() { s.deployment.change, clients = c, slices.Clone(s.deployment.clients) })
+	var punctual, everyone sync.WaitGroup
+	for _, client := range clients {
+		r := r.fork()
+		late := s.on.sometimes(r, changeLateConfig, 2)
+		if !late {
+			punctual.Add(1)
+		}
+		everyone.Go(func() {
+			if s.rollOut(ctx, r, client, c, late); !late {
+				punctual.Done()
+			}
+			if len(later) > 0 && !c.abandon && s.on.sometimes(r, changeEarlyConfig, 2) {
+				s.rollOutEarly(ctx, r, client, c, later[0].to)
+			}
+		})
+	}
+	punctual.Wait()
+
+	s.timeline.beginUsing(c.to, s.now())
+	s.advance(ctx, r, c)
+	final := quorum.ChangeDone
+	if c.abandon {
+		final = quorum.ChangeOld
+		s.runCommands(ctx, r, c, false, final)
+	}
+	if len(later) > 0 || !s.on[changeRetire] { // stores that missed a change must be updated before the next one
+		s.runCommands(ctx, r, c, true, final)
+	}
+	s.deployment.locked(func() { s.deployment.current = c.result() })
+	s.timeline.useOnly(c.result(), s.now())
+	s.retire(r, c, later)
+	everyone.Wait()
+	s.deployment.locked(func() { s.deployment.change = nil })
+}
+
+// advance lets one or two operators take the change to its last stage before any abandonment.
+func (s *simulation) advance(ctx context.Context, r *random, c *change) {
+	stages := []quorum.ChangeStage{quorum.ChangeDone}
+	if c.abandon {
+		stages = []quorum.ChangeStage{pick(r, quorum.ChangeJoining, quorum.ChangeJoined)}
+	} else if s.on[changeInSteps] {
+		stages = []quorum.ChangeStage{quorum.ChangeJoining, quorum.ChangeOpened, quorum.ChangeDone}
+	}
+	var second sync.WaitGroup
+	if r := r.fork(); s.on[changeTwoOperators] {
+		second.Go(func() {
+			sleep(ctx, r.upTo(c.from.maxTTL))
+			s.runCommands(ctx, r, c, false, stages...)
+		})
+	}
+	s.runCommands(ctx, r, c, false, stages...)
+	second.Wait()
+}
+
+// retire shuts down the removed stores that no later change needs.
+func (s *simulation) retire(r *random, c *change, later []plannedChange) {
+	removed := (c.from.stores | c.to.stores) &^ c.result().stores
+	for _, next := range later {
+		removed &^= next.to.stores
+	}
+	if s.on[changeRetire] && removed != 0 {
+		s.breakNetwork(nil, removed, pick(r, netRefuse, netHang), never)
+	}
+	for _, id := range removed.ids() {
+		s.endRecovery(id)
+	}
+}
+
+// rollOut configures a change in a client, possibly after a wrong attempt or a delay.
+func (s *simulation) rollOut(ctx context.Context, r *random, client *client, c *change, late bool) {
+	if s.on.sometimes(r, changeWrongConfig, 2) {
+		wrong := c.to
+		wrong.maxTTL += time.Second
+		_ = client.reconfigure(c.from, wrong) // the library may accept or reject a wrong set
+		sleep(ctx, r.upTo(2*time.Second))
+	}
+	if late {
+		s.idle(ctx, r, r.upTo(2*c.from.maxTTL))
+	}
+	for failures := 0; ctx.Err() == nil; failures++ {
+		begin := s.now()
+		err := client.reconfigure(c.from, c.to)
+		if err == nil {
+			break
+		}
+		if s.judgeConfiguration(client, "reconfigure", begin, err); failures == 2 {
+			client.requestRestart()
+		}
+		sleep(ctx, time.Second)
+	}
+	s.deployment.locked(func() {
+		client.follows = c
+		s.timeline.end(s.now()+readingInterval, func(f *fault) bool { return f.process == client.process && f.effect == unconfigured })
+	})
+}
+
+// rollOutEarly gives a client the set after next as soon as c is opened.
+func (s *simulation) rollOutEarly(ctx context.Context, r *random, client *client, c *change, next storeSet) {
+	for s.idle(ctx, r, time.Second) {
+		if s.deployment.isOpened(c) {
+			_ = client.reconfigure(c.to, next) // if this is rejected, the next rollOut repeats it
+			return
+		}
+	}
+}
+
+// enforce records that the stores may reject the clients that do not follow c from now on.
+func (s *simulation) enforce(c *change) {
+	s.deployment.locked(func() {
+		for _, client := range s.deployment.clients {
+			if !c.required && client.follows != c && !client.closing.Load() {
+				s.timeline.add(fault{span: span{s.now(), never}, process: client.process, stores: allStores, effect: unconfigured})
+			}
+		}
+		c.required = true
+	})
+}
+
+// runCommands takes a change through stages in a new process, and repeats each command until it has
+// succeeded. With everyStore, success requires that no store was left behind.
+func (s *simulation) runCommands(ctx context.Context, r *random, c *change, everyStore bool, stages ...quorum.ChangeStage) {
+	p := s.newProcess(r, "operator")
+	if s.on.sometimes(r, changeSlowOperator, 2) {
+		p.latency = 150 * time.Millisecond
+	}
+	if s.on[changeVeryLate] {
+		p.lateLimit *= 10
+	}
+	d := &s.deployment
+	d.locked(func() { d.operators = append(d.operators, p) })
+	defer d.locked(func() { d.operators = slices.DeleteFunc(d.operators, func(o *process) bool { return o == p }) })
+
+	for interruptions := 2; len(stages) > 0 && ctx.Err() == nil; {
+		stage, limit := stages[0], never
+		if s.on.sometimes(r, changeInterrupt, 2) && interruptions > 0 {
+			limit = r.upTo(pick(r, 10*p.latency, time.Second, c.from.maxTTL+time.Second))
+			interruptions--
+		}
+		report := s.runCommand(ctx, p, c, stage, limit)
+		if !reached(report, stage) || everyStore && slices.ContainsFunc(report.Stores, func(s quorum.ChangeStore) bool { return s.Err != nil }) {
+			sleep(ctx, 100*time.Millisecond+r.upTo(2*time.Second))
+			continue
+		}
+		d.locked(func() { c.opened = c.opened || stage >= quorum.ChangeOpened })
+		if !r.oneIn(8) { // commands are idempotent, so some are repeated
+			stages = stages[1:]
+		}
+		if stage != quorum.ChangeDone && stage != quorum.ChangeOld {
+			sleep(ctx, r.upTo(pick(r, 0, time.Second, 4*time.Second)))
+		}
+	}
+}
+
+func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, limit time.Duration) *quorum.ChangeReport {
+	if p.clock.awaitResume(); stage > quorum.ChangeJoining {
+		s.enforce(c)
+	}
+	from, to, begin := p.newLocker(c.from), p.newLocker(c.to), s.now()
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	s.tracef("%v calls Change to %v", p, stage)
+	report, err := quorum.Change(bounded, from, to, stage)
+	s.tracef("%v called Change to %v: %v, %v", p, stage, report, err)
+	s.judgeChange(bounded, p, c, stage, begin, report, err)
+	_, _ = from.Close(ctx), to.Close(ctx) // they hold no locks
+	return report
+}
+
+func reached(report *quorum.ChangeReport, stage quorum.ChangeStage) bool {
+	return report != nil && (report.Stage == stage || stage != quorum.ChangeOld && report.Stage > stage)
+}

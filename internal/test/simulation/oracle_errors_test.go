@@ -1,0 +1,313 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// Default timing of the library.
+const (
+	callLimit       = time.Second // the longest timeout of a request
+	releaseLimit    = 5 * time.Second
+	readingInterval = time.Second         // between two readings of the stage
+	noticeLimit     = 3 * readingInterval // until a follower with a quorum has noticed a stage
+)
+
+// judge requires that an error has the cause that it states.
+func (op *operation) judge(err error) {
+	if err != nil {
+		kind, e := op.explain(err)
+		op.require(kind, e, err)
+	}
+}
+
+func (op *operation) require(kind string, e *excuse, err error) {
+	s := op.client.sim
+	s.tracef("%v: %s since %v: %v", op.client, op.name, op.begin, err)
+	s.require("error/"+op.name+"/"+kind, e, "%v since %v: %v", op.client, op.begin, err)
+}
+
+// window returns the span in which a fault can have affected the operation. A request that is
+// still in flight from an earlier operation can block a store for callLimit.
+func (op *operation) window() span {
+	return op.client.sim.from(op.begin).since(callLimit + 200*time.Millisecond)
+}
+
+// explain classifies an error and returns its excuse, if it has one.
+func (op *operation) explain(err error) (kind string, _ *excuse) {
+	s, p, window := op.client.sim, op.client.process, op.window()
+	is := func(target error) bool { return errors.Is(err, target) }
+	closing := op.client.closing.Load()
+	switch {
+	case is(errJob):
+		return "job", excuseJobError
+	case closing && (is(quorum.ErrClosed) || is(quorum.ErrLost) || is(quorum.ErrNotRemembered)):
+		return "ErrClosed", excuseClosed
+	case is(quorum.ErrNotRemembered):
+		return "ErrNotRemembered", op.explainNotRemembered(err)
+	case is(quorum.ErrLost), is(quorum.ErrReleased):
+		return "ErrLost", op.explainLost()
+	case is(quorum.ErrMismatch):
+		return "ErrMismatch", op.explainMismatch()
+	case is(quorum.ErrInvalidTTL), is(quorum.ErrInvalidOption):
+		return "invalid", op.explainInvalidTTL()
+	case is(quorum.ErrNoQuorum):
+		return "ErrNoQuorum", s.explainOutage(p, window, excuseOutage)
+	case is(quorum.ErrExpired):
+		return "ErrExpired", s.explainOutage(p, window, excuseSlowAcquisition)
+	case is(quorum.ErrHeld):
+		return "ErrHeld", op.explainHeld()
+	case op.ctx.Err() != nil && is(op.ctx.Err()), op.call.timeout && is(context.DeadlineExceeded):
+		return "canceled", excuseCanceled
+	}
+	return "unexpected", nil
+}
+
+// explainOutage returns an excuse if p lacked a quorum in window. That is the given one unless the
+// manual describes the cause separately.
+func (s *simulation) explainOutage(p *process, window span, general *excuse) *excuse {
+	switch {
+	case !s.timeline.lackedQuorum(p, window):
+		return nil
+	case s.timeline.affected(p, window, unconfigured) != 0:
+		return excuseUnconfigured
+	case s.timeline.affected(p, window, paused) != 0:
+		return excusePause
+	}
+	return general
+}
+
+// explainLost covers an error that reports a lost lease. judgeEnd judges the leases that the
+// workload has seen, but AcquireAll and Once also hold leases before they return or call a function.
+func (op *operation) explainLost() *excuse {
+	s, k := op.client.sim, op.call
+	var acquired, forced bool
+	s.history.locked(func() {
+		acquired = k.acquired
+		forced = s.history.anyCall(op.window().since(lateLimit), func(o *call) bool { return o.workload == workForce && s.pool(o.key) == s.pool(k.key) })
+	})
+	switch {
+	case acquired:
+		return excuseLostLease
+	case forced:
+		return excuseForce
+	case k.maxHold && s.now() >= op.begin+earliest(maxHold):
+		return excuseMaxHold
+	}
+	return s.explainOutage(op.client.process, op.window(), excuseNoRenewal)
+}
+
+func (op *operation) explainNotRemembered(err error) *excuse {
+	s, window := op.client.sim, op.window()
+	var overtaken bool
+	s.history.locked(func() {
+		overtaken = s.history.anyCall(window, func(o *call) bool { return o != op.call && o.key == jobKey })
+	})
+	switch retries := 2*s.timeline.lowestMaxTTL(window) + releaseLimit; {
+	case errors.Is(err, quorum.ErrLost) && overtaken:
+		return excuseOvertaken
+	case op.ctx.Err() != nil || s.now()-op.begin >= earliest(retries):
+		return excuseNotRecorded.when(s.timeline.lackedQuorum(op.client.process, window))
+	}
+	return nil
+}
+
+func (op *operation) explainMismatch() *excuse {
+	s, k, window := op.client.sim, op.call, op.window()
+	var otherCount bool
+	if k.workload == workSlots {
+		window := s.withStrayVotes(window)
+		disturbed := s.timeline.disturbed(window)
+		s.history.locked(func() {
+			// Clients that disagree may reject each other while neither has a slot, but a client that
+			// agrees with a holder must not fail.
+			agreed := false
+			for _, h := range s.history.held {
+				agreed = agreed || h.call.workload == workSlots && h.call.slots == k.slots && h.since < window.from && h.validity() > 0
+			}
+			otherCount = s.history.anyCall(window.since(minHold), func(o *call) bool {
+				return o.workload == workSlots && o.slots != k.slots && (o.acquired || disturbed || !agreed)
+			})
+		})
+	}
+	switch {
+	case otherCount:
+		return excuseSlotCount
+	case s.timeline.affected(op.client.process, window, unconfigured) != 0:
+		return excuseUnconfigured
+	case op.name == "Check":
+		return excuseStoreMissedChange.when(s.timeline.changing(s.from(0)) && s.timeline.disturbed(s.from(0)))
+	}
+	return nil
+}
+
+// explainInvalidTTL accepts the limit of any set that the client may still be using.
+func (op *operation) explainInvalidTTL() *excuse {
+	s := op.client.sim
+	known := op.window().since(noticeLimit)
+	for known.from > 0 && s.timeline.lackedQuorum(op.client.process, span{known.from, known.from + noticeLimit}) {
+		known.from -= readingInterval
+	}
+	return excuseTTLLimit.when(op.ttl > s.timeline.lowestMaxTTL(known))
+}
+
+// explainHeld requires another call that may have had votes or queue entries.
+func (op *operation) explainHeld() (e *excuse) {
+	s, k := op.client.sim, op.call
+	competes := func(o *call) bool {
+		return o != k && o.key != "" && o.workload != workWatch && s.pool(o.key) == s.pool(k.key)
+	}
+	window := op.window()
+	s.history.locked(func() {
+		switch {
+		case s.history.anyCall(window, competes):
+			e = excuseContention
+		case s.history.anyCall(window.since(minHold), func(o *call) bool { return o.minHold && competes(o) }):
+			e = excuseMinHold
+		case s.history.anyCall(s.withStrayVotes(window), competes):
+			e = excuseStrayVotes
+		case s.timeline.disturbed(s.withStrayVotes(window)) && op.name == "Slots":
+			e = excuseStrayVotes // of its own earlier attempts, which are separate owners
+		}
+	})
+	return e
+}
+
+// withStrayVotes extends window by the life of the votes that a fault may have left behind.
+func (s *simulation) withStrayVotes(window span) span {
+	if extended := window.since(s.longestMaxTTL() + lateLimit + releaseLimit); s.timeline.disturbed(extended) {
+		return extended
+	}
+	return window
+}
+
+// judgeOnLease is judge for operations that need a quorum of the stores that have the lease's vote.
+func (op *operation) judgeOnLease(h *holding, err error) {
+	if err == nil {
+		return
+	}
+	kind, e := op.explain(err)
+	if e == nil && (kind == "ErrNoQuorum" || kind == "ErrHeld") && op.name != "Lease.Value" && op.name != "SetValue" {
+		e = op.explainMissingVotes(h)
+	}
+	op.require(kind, e, err)
+}
+
+// explainMissingVotes returns an excuse if the stores that have the vote of h and are available to
+// the operation may not form a quorum.
+func (op *operation) explainMissingVotes(h *holding) *excuse {
+	s := op.client.sim
+	var forced bool
+	var past span
+	s.history.locked(func() {
+		forced = s.history.forced(h.Key(), s.from(h.requested))
+		past = span{max(op.begin-2*h.longestTTL, h.since-callLimit) - callLimit, s.now()}
+	})
+	failed := s.timeline.affected(op.client.process, op.window(), unavailable)
+	missed := failed | s.storesWithoutVote(h, past)
+	switch {
+	case forced:
+		return excuseForce
+	case s.timeline.blocksQuorum(missed, past):
+		return excuseTooFewVotes
+	case failed != 0 && h.since > op.begin-callLimit:
+		return excuseYoungLease
+	case s.timeline.disturbed(past) && s.timeline.blocksQuorum(missed|s.history.rejectedRepairs(h.client.process, h.Key(), past), past):
+		return excuseRejectedRepair
+	}
+	return nil
+}
+
+// judgeRelease ignores the state of the context, as Release does.
+func (op *operation) judgeRelease(err error) {
+	op.ctx = context.Background()
+	op.judge(err)
+}
+
+// judgeResume judges the failure to resume a lease whose votes were valid until expires.
+func (op *operation) judgeResume(h *holding, expires time.Duration, err error) {
+	s := op.client.sim
+	if op.ttl = h.longestTTL; !errors.Is(err, quorum.ErrNotHeld) {
+		op.judgeOnLease(h, err)
+		return
+	}
+	e := excuseResumeTooLate.when(s.now() >= expires)
+	if e == nil {
+		e = op.explainMissingVotes(h)
+	}
+	op.require("ErrNotHeld", e, err)
+}
+
+// judgeLeaderError judges an error of Leader. leaders holds the lease that was valid throughout the
+// call, if there is one.
+func (op *operation) judgeLeaderError(err error, leaders []*holding) {
+	s := op.client.sim
+	kind, e := op.explain(err)
+	switch {
+	case e != nil || kind != "ErrNoQuorum":
+	case len(leaders) > 0:
+		e = op.explainMissingVotes(leaders[0])
+	default:
+		s.history.locked(func() {
+			e = excuseStoresDisagree.when(s.history.anyCall(s.withStrayVotes(op.window()).since(minHold), func(o *call) bool { return o.workload == workElect }))
+		})
+	}
+	op.require(kind, e, err)
+}
+
+// judgeClose judges the result and the duration of Close.
+func (s *simulation) judgeClose(ctx context.Context, c *client, begin time.Duration, err error) {
+	s.tracef("%v called Close at %v: %v", c, begin, err)
+	window := s.from(begin).since(releaseLimit + callLimit)
+	// Close may wait for a function until its lease expires, and then for MinHold and the releases.
+	if limit := s.longestMaxTTL() + minHold + 2*releaseLimit; s.now()-begin > limit && s.timeline.affected(c.process, window, paused) == 0 {
+		s.fail("stall/Close", "%v has waited since %v", c, begin)
+	}
+	var e *excuse
+	switch {
+	case err == nil:
+		return
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		e = excuseCanceled
+	case errors.Is(err, quorum.ErrNoQuorum) && s.timeline.lackedQuorum(c.process, window):
+		e = excuseOutage
+	case !errors.Is(err, quorum.ErrNoQuorum) && s.timeline.affected(c.process, window, unavailable) != 0:
+		e = excuseUnacknowledged
+	case !errors.Is(err, quorum.ErrNoQuorum):
+		s.history.locked(func() {
+			e = excuseStillRunning.when(s.history.anyCall(s.from(begin), func(k *call) bool {
+				return k.client == c && k.acquired && (k.workload == workDo || k.workload == workElect || k.workload == workOnce)
+			}))
+		})
+	}
+	s.require("error/Close", e, "%v since %v: %v", c, begin, err)
+}
+
+// judgeConfiguration judges the rejection of the correct sets.
+func (s *simulation) judgeConfiguration(c *client, action string, begin time.Duration, err error) {
+	e := excuseUnknownStage.when(s.timeline.lackedQuorum(c.process, s.from(begin).since(noticeLimit)))
+	if c.closing.Load() {
+		e = excuseClosed
+	}
+	s.require("error/"+action, e, "%v since %v: %v", c, begin, err)
+}
+
+// judgeChange judges the result and the duration of an operator's command.
+func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, begin time.Duration, report *quorum.ChangeReport, err error) {
+	disturbed := s.timeline.disturbed(s.from(begin).since(p.lateLimit))
+	switch {
+	case errors.Is(err, quorum.ErrMismatch):
+		s.fail("error/Change/ErrMismatch", "%v to %v: %v", p, stage, err)
+	case err == nil && !reached(report, stage):
+		s.fail("error/Change/wrong stage", "%v to %v: %v", p, stage, report)
+	case err != nil && ctx.Err() != nil:
+		s.excuse(excuseCanceled)
+	case err != nil:
+		s.require("error/Change", excuseChangeRepeated.when(disturbed), "%v to %v: %v", p, stage, err)
+	case s.now()-begin > max(c.from.maxTTL, c.to.maxTTL)+15*time.Second:
+		s.require("stall/Change", excuseChangeRepeated.when(disturbed), "%v to %v since %v", p, stage, begin)
+	}
+}

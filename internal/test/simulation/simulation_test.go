@@ -1,0 +1,128 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+// simulation is the run of one seed.
+type simulation struct {
+	*scenario
+	tracing bool
+	origin  time.Time
+	stores  []*memstore.Store
+
+	timeline   timeline
+	history    history
+	deployment deployment
+	load       load
+
+	working      context.Context // done once clients are to start no more calls
+	faultRandom  *random
+	nextStage    atomic.Pointer[chan struct{}] // closed at the next stage transition
+	processCount atomic.Int32
+	background   sync.WaitGroup
+
+	mu       sync.Mutex // guards the results
+	failures []failure
+	excused  map[*excuse]int
+	trace    []string
+}
+
+// failure is a violation that an oracle found. Failures with the same symptom share a class.
+type failure struct{ class, detail string }
+
+func (s *simulation) now() time.Duration { return time.Since(s.origin) }
+
+func (s *simulation) instant() span { return s.from(s.now()) }
+
+// from returns the span from t until now.
+func (s *simulation) from(t time.Duration) span { return span{t, s.now()} }
+
+func (s *simulation) tracef(format string, args ...any) {
+	if !s.tracing {
+		return
+	}
+	line := fmt.Sprintf("%8.3f ", s.now().Seconds()) + fmt.Sprintf(format, args...)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.trace = append(s.trace, line)
+}
+
+// fail records the first failure of each class.
+func (s *simulation) fail(class, format string, args ...any) {
+	detail := fmt.Sprintf("at %v: ", s.now()) + fmt.Sprintf(format, args...)
+	s.tracef("FAIL %s %s", class, detail)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.ContainsFunc(s.failures, func(f failure) bool { return f.class == class }) {
+		s.failures = append(s.failures, failure{class, detail})
+	}
+}
+
+// run performs the phases that the package comment describes. It must be called in a bubble.
+func (s *simulation) run(r *random) {
+	s.origin, s.faultRandom = time.Now(), r.fork()
+	s.nextStage.Store(new(make(chan struct{})))
+	livesets.TestOptions = []quorum.Option{quorum.WithClock(clock.Go())}
+	s.tracef("SCENARIO %v for %v with %v", s.initial, s.length, s.on.sorted())
+	s.provision(r)
+
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	working, stopWorking := context.WithCancel(ctx)
+	defer stopWorking()
+	s.working = working
+	var actors, operator sync.WaitGroup
+	for range s.clients {
+		r := r.fork()
+		c := s.newClient(r)
+		from, to := s.deployment.join(c, nil, r)
+		actors.Go(func() { s.supervise(ctx, r, c, from, to) })
+	}
+	actors.Go(func() { s.monitor(ctx) })
+	operatorRandom := r.fork()
+	operator.Go(func() { s.operate(ctx, operatorRandom) })
+
+	s.injectFaults()
+	if finishes(operator.Wait, time.Duration(len(s.changes))*(5*s.longestMaxTTL()+40*time.Second)+time.Second) {
+		time.Sleep(r.upTo(3 * time.Second))
+		stopWorking()
+		s.checkCallsReturn()
+		s.checkClientsWork(ctx)
+	} else {
+		s.fail("stall/operator", "the changes have not finished")
+	}
+	stop()
+	if !finishes(func() { operator.Wait(); actors.Wait(); s.background.Wait() }, 10*time.Minute) {
+		s.fail("stall/shutdown", "some processes have not stopped")
+	}
+	s.checkSilence()
+}
+
+// provision creates the stores of all sets, and initializes those of the first.
+func (s *simulation) provision(r *random) {
+	for id := range s.scenario.stores {
+		store := memstore.New(storeName(id), memstore.WithClock(s.newClock(r)), memstore.Forgetful())
+		if s.initial.stores.has(id) || s.on[changeNewServers] {
+			store.Restart(false)
+		}
+		s.stores = append(s.stores, store)
+	}
+	s.deployment.current = s.initial
+	s.timeline.beginUsing(s.initial, 0)
+	ctx, l := context.Background(), s.newProcess(r, "operator").newLocker(s.initial)
+	if err := errors.Join(pick(r, l.Init, l.ForceInit)(ctx), l.Check(ctx), l.Close(ctx)); err != nil {
+		s.fail("error/Init", "%v", err)
+	}
+}
