@@ -33,10 +33,11 @@ func Again() Option {
 // [Wait] and [FailOnOutage] cover everything before fn is called: waiting for another machine
 // that runs the job, and for stores that cannot grant the lock or provide the job's history.
 //
-// If the success cannot be recorded, Once reports an [EventAdvice] and retries while it holds
-// the lock, for about twice [MaxTTL] or for Wait if that is longer. It then returns
-// [ErrNotRemembered]. The tick can run again in that case, if the process dies before the success
-// is recorded, or if most stores lose their data.
+// If the success cannot be recorded, Once reports an [EventAdvice] and retries for about twice
+// [MaxTTL], or for Wait if that is longer, even if the lock is lost meanwhile. It then returns
+// [ErrNotRemembered]. It gives up earlier if another machine has taken over the job, ctx is done
+// or the Locker has shut down. The tick can run again in these cases, if the process dies before
+// the success is recorded, or if most stores lose their data.
 //
 // A job's history expires 400 days after its last run, and holds the most recent [MaxValue] bytes
 // of tick names: 372 dates or 195 RFC 3339 timestamps. [Locker.Ticks] lists them. Of evicted
@@ -267,11 +268,12 @@ func (c *onceCall) warn(ctx context.Context, warning error) {
 }
 
 // record adds the tick to the history. Giving up lets the job run twice, so it retries for long
-// enough to outlast a quarantine even if Wait is shorter. It stops earlier when the lock is lost,
-// or [ReleaseLimit] after ctx is canceled.
+// enough to outlast a quarantine even if Wait is shorter. The token fences the write, so it
+// continues after the lease has ended. It stops earlier if a later holder has accessed the history,
+// if Close has no lease left to wait for, or [ReleaseLimit] after ctx is canceled.
 func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	limit := max(2*c.locker.backend().maxTTL+c.settings.releaseLimit, c.settings.wait)
-	trying, stop := context.WithTimeout(lease.Context(), limit)
+	trying, stop := context.WithTimeout(lease.values, limit)
 	defer stop()
 	unlink := context.AfterFunc(ctx, func() { // ends immediately
 		time.AfterFunc(c.settings.releaseLimit, stop) // ends immediately
@@ -284,17 +286,21 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 		if err == nil {
 			return nil
 		}
-		if attempt == 2 { // a single failure is not worth a warning
-			c.warn(ctx, fmt.Errorf("tick %q succeeded, but the stores have not recorded it yet; retrying for up to %v: %w", c.tick, limit, err))
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-trying.Done():
-			if c.locker.backend().isRecorded(lease, c.tick) {
-				return lease.Err() // if the lock was lost, the next holder has run the job too
+		if !errors.Is(err, ErrLost) {
+			if attempt == 2 { // a single failure is not worth a warning
+				c.warn(ctx, fmt.Errorf("tick %q succeeded, but the stores have not recorded it yet; retrying for up to %v: %w", c.tick, limit, err))
 			}
-			return errors.Join(ErrNotRemembered, err)
+			select {
+			case <-time.After(time.Second):
+				continue
+			case <-trying.Done():
+			case <-c.locker.leases.Drained:
+			}
 		}
+		if c.locker.backend().isRecorded(lease, c.tick) {
+			return lease.Err() // if the lock was lost, the next holder may have run the job too
+		}
+		return errors.Join(ErrNotRemembered, err)
 	}
 }
 

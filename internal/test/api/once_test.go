@@ -363,3 +363,52 @@ func TestOnceDoesNotWaitForServersWithoutValueSupport(t *testing.T) {
 		}
 	})
 }
+
+func TestOnceRecordsATickAfterAnOutageThatEndedItsLease(t *testing.T) {
+	for _, tc := range []struct {
+		name            string
+		outage, closeAt time.Duration
+		want            error
+		low, high       time.Duration
+	}{
+		{"the stores return", 2 * time.Minute, time.Hour, nil, 2 * time.Minute, 122 * time.Second},
+		{"the stores return too late", time.Hour, time.Hour, quorum.ErrNotRemembered, 125 * time.Second, 126 * time.Second},
+		{"the Locker is closed", time.Hour, time.Minute, quorum.ErrNotRemembered, time.Minute, 61 * time.Second},
+		{"the stores return while Close waits", 5 * time.Second, time.Second, nil, 5 * time.Second, 7 * time.Second},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l, start := b.locker(), time.Now()
+				defer time.AfterFunc(tc.outage, func() { healed(b) }).Stop()
+				defer time.AfterFunc(tc.closeAt, func() { _ = l.Close(context.Background()) }).Stop()
+				err := l.Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
+					for _, sp := range b.spoil[:2] {
+						sp.Set(storetest.Always(storetest.Fail(errDown)))
+					}
+					return nil
+				})
+				if !errors.Is(err, tc.want) {
+					t.Errorf("Once = %v, want %v", err, tc.want)
+				}
+				within(t, "Once", time.Since(start), tc.low, tc.high)
+				if done, err := healed(b).locker().Ticks(t.Context(), "job"); tc.want == nil && !slices.Equal(done, []string{"1"}) {
+					t.Errorf("Ticks = %q, %v", done, err)
+				}
+			})
+		})
+	}
+}
+
+func TestOnceStopsRecordingWhenALaterHolderHasReadTheHistory(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		var succeeded time.Time
+		err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
+			defer func() { succeeded = time.Now() }()
+			return b.locker().Once(context.Background(), "job", "2", func(context.Context, *quorum.Lease) error { return nil })
+		}, quorum.NoRenew())
+		if !errors.Is(err, quorum.ErrNotRemembered) || !errors.Is(err, quorum.ErrLost) {
+			t.Errorf("Once = %v, want ErrNotRemembered and ErrLost", err)
+		}
+		within(t, "giving up", time.Since(succeeded), 0, time.Second)
+	})
+}
