@@ -69,8 +69,10 @@ func (l *Locker) Once(ctx context.Context, key, tick string, fn func(context.Con
 	}
 	recorded := false
 	err = runHolding(ctx, lease, func(inner context.Context) error {
+		lease.Heartbeat()
 		err := fn(inner, lease)
 		if err == nil {
+			lease.expectHeartbeat(0)
 			err = call.record(ctx, lease)
 			recorded = err == nil
 		}
@@ -143,6 +145,7 @@ func (c *onceCall) claim(ctx context.Context) (*Lease, error) {
 		if err != nil {
 			return nil, err
 		}
+		lease.expectHeartbeat(0) // only the job can send heartbeats
 		due, err := c.due(ctx, lease)
 		lost := lease.Err()
 		if due && lost == nil {

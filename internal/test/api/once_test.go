@@ -412,3 +412,35 @@ func TestOnceStopsRecordingWhenALaterHolderHasReadTheHistory(t *testing.T) {
 		within(t, "giving up", time.Since(succeeded), 0, time.Second)
 	})
 }
+
+// Only the job can send heartbeats, so none is due while Once accesses the history.
+func TestOnceExpectsHeartbeatsOnlyWhileTheJobRuns(t *testing.T) {
+	heartbeat := quorum.Heartbeat(2 * time.Second)
+	t.Run("before", func(t *testing.T) {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			b.faultAll(storetest.VerbValue, storetest.Latency(900*time.Millisecond))
+			defer time.Sleep(time.Second) // until the last request has ended
+			err := b.locker().Once(t.Context(), "job", "1", func(ctx context.Context, _ *quorum.Lease) error {
+				start := time.Now()
+				<-ctx.Done()
+				within(t, "a job without heartbeats", time.Since(start), 2*time.Second, 2*time.Second)
+				return context.Cause(ctx)
+			}, heartbeat, quorum.Wait(time.Minute))
+			if !errors.Is(err, quorum.ErrLost) || errors.Is(err, quorum.ErrNotRun) {
+				t.Errorf("Once = %v, want a job that ran and lost its lock", err)
+			}
+		})
+	})
+	t.Run("after", func(t *testing.T) {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			time.AfterFunc(time.Minute, func() { healed(b) })
+			err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
+				b.faultAll(storetest.VerbValue, storetest.Fail(errDown))
+				return nil
+			}, heartbeat)
+			if lost := b.eventsOf(quorum.EventLost); err != nil || len(lost) > 0 {
+				t.Errorf("Once = %v with the losses %v, want the lock to be held until the tick is recorded", err, lost)
+			}
+		})
+	})
+}
