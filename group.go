@@ -89,12 +89,14 @@ func newGroup(ctx context.Context) *Group {
 	return g
 }
 
-// add appends leases that are not yet shared with other goroutines. The group's context is
+// add appends leases that the caller of AcquireAll has not received yet. The group's context is
 // canceled when any of them ends, and [Held] finds all of them in it.
 func (g *Group) add(leases ...*Lease) {
 	for _, lease := range leases {
 		if n := len(g.leases); n > 0 {
+			lease.d.Lock() // events read the values in the background
 			lease.values = context.WithValue(lease.values, leaseKey{}, g.leases[n-1])
+			lease.d.Unlock()
 		}
 		lease.notifyEnd(g.cancel)
 		g.leases = append(g.leases, lease)

@@ -380,3 +380,23 @@ func TestAcquireAllWithoutWaitHasAWinner(t *testing.T) {
 		}
 	})
 }
+
+// The race detector checks this test: leases report renewals while they are added to their group.
+// It uses real time, so that they do so in parallel.
+func TestAcquireAllWhileItsLeasesEmitEvents(t *testing.T) {
+	l, err := quorum.New(grantAll{"a"}, quorum.TTL(time.Minute), quorum.CallLimit(10*time.Second),
+		quorum.RenewEvery(time.Millisecond), quorum.Observe(func(quorum.Event) {}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close(t.Context())
+	for range 10 {
+		g, err := l.AcquireAll(t.Context(), names(100))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
