@@ -70,13 +70,27 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 			return errors.Is(lease.Err(), ErrLost), err // fn's error may refer to another lock
 		},
 		Decline: func(ctx context.Context, lease *Lease) { releaseUnused(ctx, lease) },
-		Hold: func(ctx context.Context, key string) {
-			_ = l.Do(ctx, key, func(ctx context.Context, _ *Lease) error { <-ctx.Done(); return nil })
-		},
-		IsHeld: func(ctx context.Context, key string) bool { _, err := l.Leader(ctx, key); return err == nil },
-		Watch:  func(ctx context.Context, key string, changed func(string)) { _ = l.watchHolder(ctx, key, changed) },
+		Hold:    l.holdPreference,
+		IsHeld:  func(ctx context.Context, key string) bool { _, err := l.Leader(ctx, key); return err == nil },
+		Watch:   func(ctx context.Context, key string, changed func(string)) { _ = l.watchHolder(ctx, key, changed) },
 	}
 	return c.Run(ctx)
+}
+
+// holdPreference holds the lock that announces a preferred candidate until ctx is done or the
+// Locker is closed. It acquires the lock again after any failure or loss. No work is done under
+// the lock, so the Locker's defaults that limit waiting and holding do not apply.
+func (l *Locker) holdPreference(ctx context.Context, key string) {
+	unlimited := Option{"Elect", true, func(s *settings) {
+		s.wait, s.failOnOutage = -1, false
+		s.noRenew, s.maxHold, s.minHold, s.heartbeat = false, 0, 0, 0
+	}}
+	for {
+		_ = l.Do(ctx, key, func(ctx context.Context, _ *Lease) error { <-ctx.Done(); return nil }, unlimited)
+		if l.isClosed() || !sleep(ctx, watchInterval) {
+			return
+		}
+	}
 }
 
 // watchInterval is the polling interval of WatchLeader.

@@ -204,3 +204,42 @@ func TestCandidateCampaignsAgainAfterEachLostTerm(t *testing.T) {
 		}
 	})
 }
+
+func TestPreferredCandidatePreemptsTheLeaderAfterAnOutage(t *testing.T) {
+	for name, defaults := range map[string][]quorum.Option{
+		"Wait":         {quorum.Wait(2 * time.Second)},
+		"FailOnOutage": {quorum.FailOnOutage()},
+		"lost lease":   {quorum.TTL(time.Second)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				var all sync.WaitGroup
+				defer all.Wait()
+				defer cancel()
+				outage := storetest.On(func(c storetest.Call) bool { return c.Request.Key == "k#preferred" }, storetest.Fail(errDown))
+				all.Go(func() {
+					_ = b.locker().Elect(ctx, "k", untilCanceled, quorum.Preferred(false))
+				})
+				b.settle()
+				begin := func() {
+					for _, sp := range b.spoil {
+						sp.Set(outage)
+					}
+				}
+				if name == "lost lease" {
+					time.AfterFunc(100*time.Millisecond, begin) // after the acquisition, but before the leader notices it
+				} else {
+					begin()
+				}
+				start := time.Now()
+				time.AfterFunc(10*time.Second, func() { healed(b) })
+				err := b.locker(defaults...).Elect(ctx, "k", func(context.Context, *quorum.Lease) error { return nil }, quorum.Preferred(true), quorum.WaitForever())
+				if err != nil {
+					t.Errorf("Elect: %v", err)
+				}
+				within(t, "the takeover", time.Since(start), 10*time.Second, 14*time.Second)
+			})
+		})
+	}
+}
