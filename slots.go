@@ -1,24 +1,28 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
 // Slots is a counting semaphore with at most n concurrent holders. Create one with [Locker.Slots].
 //
-// Slot i is the lock KEY#i. Each holder also holds a shared lock on KEY#slots, labeled with n,
-// which reveals clients that disagree on the number of slots.
+// Slot i is the lock KEY#i. Each holder and waiter also holds a shared lock on KEY#slots, labeled
+// with n, which reveals clients that disagree on the number of slots.
 type Slots struct {
 	locker *Locker
 	key    string
 	n      int
 	label  string
+
+	verified atomic.Pointer[time.Time] // when the count last passed verifyCount; nil after a failure
 }
 
 // Slot is one held slot. A nil or zero Slot is not held, like a nil [Lease].
@@ -31,11 +35,14 @@ const (
 	maxSlots    = 1000     // bounds the duration of one pass over all slots
 	countSuffix = "#slots" // names the shared lock that is labeled with n
 	slotWait    = time.Second
+
+	rejectionCalls = 3 // a client with another count acquires, inspects and releases the count lock
 )
 
 // Slots returns a semaphore with n slots, from 1 to 1,000. All clients of a key must use the same
-// n; while slots are held, a client with a different n gets [ErrMismatch]. Slots returns
-// [ErrUnsupported] if a store does not support shared locks or inspection. It performs no I/O.
+// n; while any of them holds or waits for a slot, a client with a different n gets [ErrMismatch].
+// Slots returns [ErrUnsupported] if a store does not support shared locks or inspection. It
+// performs no I/O.
 func (l *Locker) Slots(key string, n int) (*Slots, error) {
 	b := l.backend()
 	if b == nil {
@@ -58,8 +65,8 @@ func (l *Locker) Slots(key string, n int) (*Slots, error) {
 }
 
 // Acquire acquires a free slot, waiting until ctx is done or [Wait] elapses. Options and errors
-// are as for [Locker.Acquire], except that [Shared] is not allowed. Waiting is not fair: a freed
-// slot goes to the first client that requests it.
+// are as for [Locker.Acquire], except that [Shared] is not allowed. Waiting is not fair: a waiter
+// queues for one slot at a time, and starts over about once a second.
 func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 	if s == nil {
 		s = new(Slots)
@@ -74,10 +81,11 @@ func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 	if err != nil {
 		return nil, s.failed(err)
 	}
-	deadline := time.Now().Add(set.wait)
+	call := slotCall{Slots: s, options: options, settings: &set, deadline: time.Now().Add(set.wait)}
+	defer call.releaseRest(ctx)
 	var last error // from the last uninterrupted pass
 	for {
-		slot, err := s.tryAll(ctx, options)
+		slot, err := call.try(ctx)
 		if err == nil {
 			return slot, nil
 		}
@@ -89,10 +97,10 @@ func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 			return nil, withEndCause(last, ctx.Err())
 		case set.wait == 0 || !retryable(err, set.failOnOutage):
 			return nil, err
-		case set.wait > 0 && !time.Now().Before(deadline):
+		case set.wait > 0 && !time.Now().Before(call.deadline):
 			return nil, withEndCause(last, context.DeadlineExceeded)
 		}
-		if err := s.waitForSlot(ctx, options, set.wait, deadline); err != nil && ctx.Err() == nil && !retryable(err, set.failOnOutage) {
+		if err := call.wait(ctx); err != nil && ctx.Err() == nil && !retryable(err, set.failOnOutage) {
 			return nil, err
 		}
 	}
@@ -119,81 +127,239 @@ func withEndCause(err, why error) error {
 	return &ended
 }
 
-// waitForSlot waits for one slot and releases it unused, so that the next pass can acquire it
-// together with the count lock. It waits at most a second, because another slot may become free.
-func (s *Slots) waitForSlot(ctx context.Context, options []Option, wait time.Duration, deadline time.Time) error {
-	pause := slotWait/2 + rand.N(slotWait/2)
-	if wait > 0 {
-		pause = min(pause, max(time.Until(deadline), 0))
-	}
-	at := rand.IntN(s.n)
-	for tried := 0; s.locker.backend().heldBy(ctx, s.slotKey(at)) != nil; at = (at + 1) % s.n {
-		if tried++; tried == s.n {
-			return s.failed(errNested) // this call chain holds every slot
-		}
-	}
-	lease, err := s.locker.Acquire(ctx, s.slotKey(at), append(slices.Clone(options), Wait(pause))...)
-	if err == nil {
-		releaseUnused(ctx, lease)
-	}
-	return err
-}
-
 func (s *Slots) slotKey(i int) string { return fmt.Sprintf("%s#%d", s.key, i+1) }
 
-// tryAll tries each slot once, beginning with a random one.
-func (s *Slots) tryAll(ctx context.Context, options []Option) (*Slot, error) {
-	with := func(more ...Option) []Option { return append(slices.Clone(options), more...) }
-	count, err := s.locker.Acquire(ctx, s.key+countSuffix, with(Wait(0), Shared(), Label(s.label))...)
-	if err != nil {
-		return nil, err
+// slotCall is one call of [Slots.Acquire]. It keeps the count lock while it waits, so that a slot
+// passes from one holder to the next as quickly as a plain lock.
+type slotCall struct {
+	*Slots
+	options  []Option
+	settings *settings
+	deadline time.Time // the end of a positive Wait
+
+	count   *Lease // the count lock, if it has passed verifyCount
+	slot    *Lease
+	index   int  // of slot
+	backOff bool // the last slot was released unused, so it may be free
+}
+
+// acquire acquires a lock with the caller's options. Heartbeats are not due until the call returns.
+func (c *slotCall) acquire(ctx context.Context, key string, more ...Option) (*Lease, error) {
+	lease, err := c.locker.Acquire(ctx, key, slices.Concat(c.options, more)...)
+	if err == nil {
+		lease.expectHeartbeat(0)
 	}
-	if err := s.checkCount(ctx); err != nil {
-		releaseUnused(ctx, count)
-		return nil, err
+	return lease, err
+}
+
+// discardLease releases the lease, if any, and clears it.
+func discardLease(ctx context.Context, lease **Lease) {
+	if *lease != nil {
+		releaseUnused(ctx, *lease)
+		*lease = nil
 	}
-	first := rand.IntN(s.n)
-	for i := range s.n {
-		at := (first + i) % s.n
-		lease, err := s.locker.Acquire(ctx, s.slotKey(at), with(Wait(0))...)
-		if err == nil {
-			g := newGroup(ctx)
-			g.add(count, lease)
-			return &Slot{g.complete(), at + 1}, nil
-		}
-		if !errors.Is(err, ErrHeld) {
-			releaseUnused(ctx, count)
-			if ctx.Err() != nil && i > 0 { // the earlier slots were held
-				err = s.failed(fmt.Errorf("%w: %d of %d slots are in use, and the rest were not tried", ErrHeld, i, s.n), ctx.Err())
-			}
+}
+
+// releaseRest releases the leases that the caller has not received.
+func (c *slotCall) releaseRest(ctx context.Context) {
+	discardLease(ctx, &c.slot)
+	discardLease(ctx, &c.count)
+}
+
+// try makes one pass to acquire whichever of the count lock and a slot the call lacks.
+func (c *slotCall) try(ctx context.Context) (*Slot, error) {
+	// These limits run from the acquisition, so an earlier count lock would end before the slot.
+	timed := c.settings.noRenew || c.settings.maxHold > 0 || c.settings.minHold > 0
+	if timed || c.count.Err() != nil {
+		count, err := c.acquireCount(ctx)
+		discardLease(ctx, &c.count)
+		if c.count = count; err != nil {
+			c.backOff = c.slot != nil
+			discardLease(ctx, &c.slot)
 			return nil, err
 		}
 	}
-	releaseUnused(ctx, count)
-	return nil, s.failed(fmt.Errorf("%w: all %d slots are in use", ErrHeld, s.n))
+	if c.slot == nil {
+		var err error
+		if c.n == 1 && c.settings.wait != 0 && !timed {
+			err = c.wait(ctx) // there is no other slot to try first
+		}
+		if c.slot == nil && (err == nil || ctx.Err() == nil) {
+			err = c.tryEachSlot(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if c.count.Err() != nil {
+			return c.try(ctx) // only once, because the call has a slot now
+		}
+	}
+	g := newGroup(ctx)
+	g.add(c.count, c.slot)
+	c.count, c.slot = nil, nil
+	return &Slot{g.complete(), c.index + 1}, nil
 }
 
-// checkCount returns [ErrMismatch] if another client uses a different number of slots. The caller
-// holds the count lock. Of two clients that disagree, the later one sees the other's count lock,
-// because any two quorums intersect.
-func (s *Slots) checkCount(ctx context.Context) error {
-	b := s.locker.backend()
-	status, err := b.inspectHolders(ctx, s.key+countSuffix)
+// tryEachSlot tries each slot once, beginning with a random one.
+func (c *slotCall) tryEachSlot(ctx context.Context) (err error) {
+	first := rand.IntN(c.n)
+	for i := range c.n {
+		c.index = (first + i) % c.n
+		if c.slot, err = c.acquire(ctx, c.slotKey(c.index), Wait(0)); errors.Is(err, ErrHeld) {
+			continue
+		}
+		if err != nil && ctx.Err() != nil && i > 0 { // the earlier slots were held
+			return c.failed(fmt.Errorf("%w: %d of %d slots are in use, and the rest were not tried", ErrHeld, i, c.n), ctx.Err())
+		}
+		return err
+	}
+	return c.failed(fmt.Errorf("%w: all %d slots are in use", ErrHeld, c.n))
+}
+
+// wait queues for one slot and keeps it, because a released slot would go to the next waiter. It
+// waits at most a second, because another slot may become free.
+func (c *slotCall) wait(ctx context.Context) (err error) {
+	pause := slotWait/2 + rand.N(slotWait/2)
+	if c.settings.wait > 0 {
+		pause = min(pause, max(time.Until(c.deadline), 0))
+	}
+	if c.backOff {
+		c.backOff = false
+		sleep(ctx, pause)
+		return nil
+	}
+	c.index = rand.IntN(c.n)
+	for tried := 0; c.locker.backend().heldBy(ctx, c.slotKey(c.index)) != nil; c.index = (c.index + 1) % c.n {
+		if tried++; tried == c.n {
+			return c.failed(errNested) // this call chain holds every slot
+		}
+	}
+	c.slot, err = c.acquire(ctx, c.slotKey(c.index), Wait(pause))
+	return err
+}
+
+// acquireCount returns a count lock that has passed verifyCount.
+func (c *slotCall) acquireCount(ctx context.Context) (*Lease, error) {
+	// A client that is going to be rejected must not take the count lock, because earlier releases
+	// fail as soon as they see another count. This check is not needed for safety, so it leaves
+	// the reporting of other errors to the acquisition, and a busy client skips it.
+	verified := c.verified.Load()
+	if (verified == nil || time.Since(*verified) > slotWait) && ctx.Err() == nil && !c.locker.isClosed() {
+		holders, err := c.countHolders(ctx)
+		if err != nil && ctx.Err() != nil {
+			return nil, err
+		}
+		if err := c.checkOldest(holders); err != nil {
+			return nil, err
+		}
+	}
+	count, err := c.acquire(ctx, c.key+countSuffix, Wait(0), Shared(), Label(c.label))
+	if err != nil {
+		return nil, err
+	}
+	if err := c.verifyCount(ctx); err != nil {
+		c.verified.Store(nil)
+		releaseUnused(ctx, count)
+		return nil, err
+	}
+	now := time.Now()
+	c.verified.Store(&now)
+	return count, nil
+}
+
+// verifyCount returns nil if no client with another count can use a slot for as long as the caller
+// keeps its count lock.
+//
+// Of two clients that disagree, the later one sees the other's count lock, because any two quorums
+// intersect. Clients that arrive after the first inspection therefore give way to the caller, and
+// only those that it reveals need to be gone. If the caller's count is the older one, they are
+// about to be rejected, so verifyCount gives them the time for that.
+func (c *slotCall) verifyCount(ctx context.Context) error {
+	holders, err := c.countHolders(ctx)
+	if err == nil {
+		err = c.checkOldest(holders)
+	}
 	if err != nil {
 		return err
 	}
-	for _, store := range status.Stores {
-		for _, h := range store.State.Holders {
-			if label, _, _ := strings.Cut(h.Label, " "); label != s.label {
-				return s.failed(slotsError(s.n, h.Label))
-			}
+	others := slices.DeleteFunc(holders, c.agrees)
+	giveUp := time.Now().Add(rejectionCalls * c.locker.backend().callLimit(c.settings))
+	for pause := c.settings.backoffMin; len(others) > 0; pause = min(2*pause, c.settings.backoffMax) {
+		if !time.Now().Before(giveUp) || !sleep(ctx, min(pause, time.Until(giveUp))) {
+			return c.failed(fmt.Errorf("%w: a client with another slot count has not withdrawn yet: %s", ErrHeld, others[0].Label))
 		}
+		if holders, err = c.countHolders(ctx); err != nil {
+			return err
+		}
+		others = slices.DeleteFunc(others, func(other Holder) bool {
+			return !slices.ContainsFunc(holders, func(h Holder) bool { return h.Owner == other.Owner })
+		})
+	}
+	return nil
+}
+
+// agrees reports whether a holder of the count lock uses the same number of slots.
+func (s *Slots) agrees(h Holder) bool {
+	label, _, _ := strings.Cut(h.Label, " ")
+	return label == s.label
+}
+
+// checkOldest returns [ErrMismatch] if the oldest holder of the count lock has another count. The
+// stores' clocks thus decide which of two clients gives way, but safety does not depend on them.
+func (s *Slots) checkOldest(holders []Holder) error {
+	if len(holders) == 0 {
+		return nil
+	}
+	oldest := slices.MinFunc(holders, olderFirst)
+	if s.agrees(oldest) {
+		return nil
+	}
+	return s.failed(slotsError(s.n, oldest.Label))
+}
+
+// countHolders returns one vote of each owner that may hold the count lock: the vote that completed
+// its quorum, or else its latest. An owner does not hold the lock if a quorum has no vote for it.
+func (s *Slots) countHolders(ctx context.Context) ([]Holder, error) {
+	b := s.locker.backend()
+	status, err := b.inspectHolders(ctx, s.key+countSuffix)
+	if err != nil {
+		return nil, err
 	}
 	answered := func(i int) bool { return status.Stores[i].Err == nil && !status.Stores[i].State.Quarantine }
 	if !b.set.shape.IsQuorum(answered) {
-		return b.opError("acquire", s.key, ErrNoQuorum).interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
+		return nil, b.opError("acquire", s.key, ErrNoQuorum).interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
 	}
-	return nil
+	owners := map[string][]Holder{} // votes by store; the zero Holder is no vote
+	for i, store := range status.Stores {
+		for _, h := range store.State.Holders {
+			if owners[h.Owner] == nil {
+				owners[h.Owner] = make([]Holder, len(status.Stores))
+			}
+			owners[h.Owner][i] = h
+		}
+	}
+	var holders []Holder
+	for owner, votes := range owners {
+		if b.set.shape.IsQuorum(func(i int) bool { return answered(i) && votes[i].Owner != owner }) {
+			continue
+		}
+		var decisive Holder
+		for _, vote := range slices.SortedFunc(slices.Values(votes), olderFirst) {
+			if vote.Owner != owner {
+				continue
+			}
+			decisive = vote
+			if b.set.shape.IsQuorum(func(i int) bool { return votes[i].Owner == owner && !votes[i].Since.After(vote.Since) }) {
+				break
+			}
+		}
+		holders = append(holders, decisive)
+	}
+	return holders, nil
+}
+
+func olderFirst(a, b Holder) int {
+	return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Label, b.Label))
 }
 
 func (s *Slots) failed(why ...error) error {
