@@ -57,6 +57,9 @@ func (s *simulation) injectFault(p *process) {
 }
 
 func (s *simulation) breakNetwork(p *process, stores storeMask, kind feature, length time.Duration) {
+	if stores == 0 {
+		return
+	}
 	s.tracef("FAULT %s from %v to %v for %v", kind, p, stores, length)
 	f := fault{span: span{s.now(), s.now() + length}, process: p, stores: stores, effect: unreachable, network: kind}
 	if kind == netDuplicate {

@@ -84,7 +84,7 @@ func (s *simulation) retire(r *random, c *change, later []plannedChange) {
 	for _, next := range later {
 		removed &^= next.to.stores
 	}
-	if s.on[changeRetire] && removed != 0 {
+	if s.on[changeRetire] {
 		s.breakNetwork(nil, removed, pick(r, netRefuse, netHang), never)
 	}
 	for _, id := range removed.ids() {

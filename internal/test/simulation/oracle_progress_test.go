@@ -141,12 +141,15 @@ func (s *simulation) checkClientsWork(ctx context.Context) {
 	}
 }
 
+// probe runs a job first, because only a request for a lock starts the quarantine of stores that
+// all look new.
 func (c *client) probe(ctx context.Context, set storeSet) error {
-	if status := must(c.locker.Inspect(ctx, probeKey)); status.Spare != set.spare(0) {
-		return fmt.Errorf("%d stores are spare instead of %d: %+v", status.Spare, set.spare(0), status.Stores)
-	}
 	nothing := func(context.Context, *quorum.Lease) error { return nil }
-	return errors.Join(c.locker.Check(ctx), c.locker.Once(ctx, probeKey+c.name, "1", nothing, quorum.Wait(time.Second), quorum.TTL(set.maxTTL)))
+	err := c.locker.Once(ctx, probeKey+c.name, "1", nothing, quorum.Wait(0), quorum.TTL(set.maxTTL))
+	if status := must(c.locker.Inspect(ctx, probeKey)); status.Spare != set.spare(0) {
+		return errors.Join(err, fmt.Errorf("%d stores are spare instead of %d: %+v", status.Spare, set.spare(0), status.Stores))
+	}
+	return errors.Join(err, c.locker.Check(ctx))
 }
 
 // checkSilence verifies that closed Lockers send no requests. Goroutines that remain after it make

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,7 +54,7 @@ func (s *simulation) tracef(format string, args ...any) {
 	if !s.tracing {
 		return
 	}
-	line := fmt.Sprintf("%8.3f ", s.now().Seconds()) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%8.3f ", s.now().Seconds()) + strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.trace = append(s.trace, line)
