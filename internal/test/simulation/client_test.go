@@ -74,7 +74,7 @@ func (c *client) start(r *random, from, to storeSet) {
 		return
 	}
 	names := s.on.among(workloadFeatures)
-	for range 1 + r.intN(3) {
+	for range min(1+r.intN(3), 3*len(names)) { // the flag -without may disable all workloads
 		r, name, pause := r.fork(), pick(r, names...), pick(r, time.Second, 3*time.Second, s.length/2)
 		c.workers.Go(func() {
 			for s.idle(s.working, r, 50*time.Millisecond+r.upTo(pause)) && !c.closing.Load() {
