@@ -109,8 +109,9 @@ func (s *simulation) checkSpare(op *operation, status *quorum.Status) {
 			down |= f.stores
 		}
 	}
-	// A client may use a set for some time after the operator has replaced it.
-	if !s.timeline.anySet(s.from(0), func(set storeSet) bool { return status.Spare <= set.spare(down) }) {
+	// A client may use a set for some time after the operator has replaced it. If no quorum has kept
+	// its data, there may be nothing to recover.
+	if !s.timeline.anySet(s.from(0), func(set storeSet) bool { return status.Spare <= set.spare(down) || set.spare(down) < 0 }) {
 		s.fail("wrong/Spare", "%v got %d while %v are recovering", op.client, status.Spare, down)
 	}
 }
