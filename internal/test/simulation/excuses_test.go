@@ -55,7 +55,7 @@ var (
 	excuseContention = permit("contention", "docs/safety.md",
 		"ErrHeld means that another owner holds the lock.")
 	excuseSlotCount = permit("different slot count", "docs/primitives.md",
-		"A client that uses a different n while any slot is held receives ErrMismatch.")
+		"While any client holds or waits for a slot, a client that uses a different n receives ErrMismatch, and the other clients continue.")
 	excuseStoresDisagree = permit("no agreement on a leader", "elect.go",
 		"ErrNoQuorum if too few stores responded or they disagree, as during a handover")
 	excuseOvertaken = permit("overtaken write", "docs/primitives.md",
