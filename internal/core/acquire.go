@@ -53,8 +53,8 @@ func (q *Quorum) ask(now clock.Instant) {
 	}
 	rule := q.cfg.Rule
 	switch {
-	case q.refusedByFirst(v.usable):
-		q.fail(now, q.failureReason())
+	case q.refusedByFirst(v.usable) && q.cancelReason() == FailureHeld:
+		q.fail(now, FailureHeld)
 	case rule.Met(v.confirmed):
 		q.win(now)
 	case now >= q.deadline():
@@ -76,7 +76,7 @@ func (q *Quorum) ask(now clock.Instant) {
 		switch why := q.failureReason(); {
 		case why == FailureNoQuorum && v.open != 0 && q.servesOthers(v.open):
 			q.askMore(now, v.usable) // their responses distinguish an outage from a configuration mismatch
-		case why != FailureNoQuorum || !q.mayBeHeld():
+		case why != FailureNoQuorum || q.awaited() == 0 || q.outage(): // otherwise even a slow store may still report a holder
 			q.fail(now, why)
 		}
 	case !q.turnsOnly:
@@ -334,12 +334,14 @@ func (q *Quorum) Abandon(now clock.Instant) {
 
 // failureReason distinguishes contention, an outage and a configuration mismatch. The failure is
 // contention if a store reported another holder and the contended stores' votes would have
-// completed a quorum.
+// completed a quorum. The same holds for healthy stores in which it is not yet this waiter's turn.
 func (q *Quorum) failureReason() Failure {
 	switch {
 	case q.servesOthers(0):
 		return FailureMismatch
 	case q.contended() != 0 && q.cfg.Rule.Met(q.mayGrant()):
+		return FailureHeld
+	case q.turnsOnly && q.cfg.Rule.Met(q.mayGrant()&^q.unhealthy):
 		return FailureHeld
 	}
 	return FailureNoQuorum

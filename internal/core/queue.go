@@ -208,7 +208,7 @@ func (q *Quorum) refusedByFirst(votes Set) bool {
 func (q *Quorum) waitReason(was Failure) Failure {
 	unheard := q.membersWhere(func(m *member) bool { return m.outcome == NotAsked && (m.busy || m.want != wantNothing) })
 	contended := q.contended()
-	clear := q.membersWhere(func(m *member) bool { return m.outcome == Ready || m.outcome == NotAsked })
+	clear := q.membersWhere(func(m *member) bool { return m.outcome == Ready || m.outcome == Granted || m.outcome == NotAsked })
 	switch {
 	case q.phase != PhaseFailed || unheard != 0:
 		return was
