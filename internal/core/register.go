@@ -115,7 +115,7 @@ func (r *Register) Answer(store int, a ValueAnswer) {
 		r.stage = RegisterOvertaken
 		return
 	}
-	if a.Compare(r.newest.Version) > 0 && a.Version != r.target.Version {
+	if a.Compare(r.newest.Version) > 0 && !r.wrote(a.Version) {
 		r.newest = a.Value
 		if r.target != (Value{}) {
 			r.aim()
@@ -131,6 +131,12 @@ func (r *Register) Answer(store int, a ValueAnswer) {
 	if r.target != (Value{}) && r.quorum(func(i int) bool { return r.counts(i) && r.cells[i].Version == r.target.Version }) {
 		r.stage, r.newest = RegisterDone, r.target
 	}
+}
+
+// wrote reports whether v is the current or an earlier target of this operation. An earlier target
+// is no reason to choose a new one: the responses to each target would then prompt the next.
+func (r *Register) wrote(v Version) bool {
+	return v.Token == r.token && v.Nonce == r.nonce && v.Seq <= r.target.Seq && r.target != (Value{})
 }
 
 // Fail handles a call that ended without a response. The store may have executed it.

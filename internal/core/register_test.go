@@ -402,3 +402,25 @@ func TestRegisterMutants(t *testing.T) {
 		})
 	}
 }
+
+func TestWriteIgnoresItsOwnEarlierVersions(t *testing.T) {
+	const token = 7
+	var stores [registerStores]Value
+	stores[2] = Value{Version: Version{Token: token, Seq: 1, Nonce: 1}, Text: "reached only this store"}
+	r := NewRegister(registerStores, majority, token, 2, func(Value) Value { return Value{Text: "new"} })
+	queue := r.Calls()
+	for calls := 0; r.Stage() == RegisterActive; calls++ {
+		if calls > 3*registerStores {
+			t.Fatalf("the write is at version %+v after %d calls", r.target.Version, calls)
+		}
+		c := queue[0]
+		if stores[c.Store] == c.Old {
+			stores[c.Store] = c.Put
+		}
+		r.Answer(c.Store, ValueAnswer{Value: stores[c.Store], Complete: true})
+		queue = append(queue[1:], r.Calls()...)
+	}
+	if got := r.Value(); got.Text != "new" || !majority(func(i int) bool { return stores[i] == got }) {
+		t.Errorf("wrote %+v, but the stores have %+v", got, stores)
+	}
+}
