@@ -114,9 +114,10 @@ func (l *Lease) Notify(now clock.Instant, store int, w Wake) {
 
 // retrySoon moves the next attempt forward after a notification. The first retry is immediate.
 // After a lost race it is delayed randomly, so that a release does not cause a thundering herd.
-// Parked leases wait for Admit.
+// Parked leases wait for Admit. During an outage the backoff applies in full, because the
+// notifications then come from the rollbacks of failed attempts, including the lease's own.
 func (l *Lease) retrySoon(now clock.Instant) {
-	if l.retryAt == Never {
+	if l.retryAt == Never || l.lastFailure == FailureNoQuorum {
 		return
 	}
 	var delay time.Duration
@@ -177,7 +178,7 @@ const attemptsAfterMove = 3
 // backoff returns the delay after a failed attempt.
 func (l *Lease) backoff() time.Duration {
 	l.attempts++
-	if moved := l.q.refusedCounter > l.lastCounter; moved && l.lastCounter > 0 {
+	if moved := l.q.refusedCounter > l.lastCounter; moved && l.lastCounter > 0 && l.lastFailure == FailureHeld {
 		l.attempts = min(l.attempts, attemptsAfterMove)
 	}
 	l.lastCounter = l.q.refusedCounter

@@ -253,3 +253,30 @@ func TestReleaseWithANodeDownInEveryZone(t *testing.T) {
 		b.checkEmpty("k")
 	})
 }
+
+func TestWaitersOnNestedSetsBackOffInAnOutage(t *testing.T) {
+	inNestedBubble(t, func(t *testing.T, b *bed) {
+		for i, s := range b.spoil {
+			faults := []storetest.Fault{storetest.Latency(time.Millisecond)}
+			if i < 2*nodes {
+				faults = append(faults, storetest.DropReply(nil))
+			}
+			s.Set(storetest.On(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRelease), faults...))
+		}
+		const waiters, wait = 2, 10 * time.Second
+		failed := make(chan error)
+		for range waiters {
+			l := b.locker()
+			go func() { failed <- errorOf(l.Acquire(t.Context(), "k", quorum.Wait(wait))) }() // exits when the wait ends
+		}
+		for range waiters {
+			if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Acquire = %v, want a timeout", err)
+			}
+		}
+		// The backoff reaches its mean of half a second after about seven attempts.
+		if got, limit := b.calls(storetest.VerbAcquire), waiters*60*len(b.spoil); got > limit {
+			t.Errorf("%d requests for votes in %v, want at most %d", got, wait, limit)
+		}
+	})
+}
