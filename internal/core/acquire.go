@@ -277,7 +277,7 @@ func (q *Quorum) win(now clock.Instant) {
 		// Stores that this attempt did not reach get a Repair, which consumes no token. The Repair
 		// also replaces an Acquire that is waiting to be sent.
 		missed := m.lastAttempt < q.attempt || q.turnsOnly && m.vote == notAsked
-		if missed && q.arbitrated() && m.want == wantNothing && !q.probeDue.Has(i) {
+		if missed && (q.arbitrated() || q.unhealthy.Has(i)) && m.want == wantNothing && !q.probeDue.Has(i) {
 			q.fillDue = true
 			continue
 		}

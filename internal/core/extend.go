@@ -131,7 +131,7 @@ func (q *Quorum) roundValidity() clock.Instant {
 func (q *Quorum) repair(now clock.Instant) (asked bool) {
 	for i := range q.members {
 		m := &q.members[i]
-		if m.vote == granted || m.staleVote || m.releaseDue || m.want != wantNothing || m.busy || m.repairedRound == q.round.n || q.skipOptional(i) {
+		if m.vote == granted || m.staleVote || m.releaseDue || m.want != wantNothing || m.busy || m.repairedRound == q.round.n || q.skipRepair(i) {
 			continue
 		}
 		if q.cfg.Nested && m.outcome != NotHeld {
@@ -207,7 +207,7 @@ func (q *Quorum) fill(now clock.Instant) {
 	}
 	q.fillDue = false
 	for i := range q.members {
-		if m := &q.members[i]; m.vote == notAsked && !m.busy && m.want == wantNothing && !q.skipOptional(i) {
+		if m := &q.members[i]; m.vote == notAsked && !m.busy && m.want == wantNothing && !q.skipRepair(i) {
 			m.want = wantRepair
 		}
 	}

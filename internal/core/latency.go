@@ -22,6 +22,7 @@ type Latency struct {
 	// queried only if the others cannot form a quorum.
 	Distant  Set
 	ProbeDue Set // unhealthy or distant stores that are due for a background probe
+	Idle     Set // stores without a call in flight
 	Answered Set // stores that have responded before; a first response may be slow
 }
 
@@ -108,6 +109,9 @@ func (h *Health) Latency(now clock.Instant, n int) Latency {
 			p.HedgeAfter[i] = max(s.latency+4*s.deviation, hedgeMin)
 			p.Answered = p.Answered.With(i)
 		}
+		if s.outstanding == 0 {
+			p.Idle = p.Idle.With(i)
+		}
 		// If one call hangs, other calls to that store will too. Do not wait for the first to time out.
 		hangs := s.outstanding > 0 && now.Sub(s.silentSince) >= p.HedgeAfter[i]
 		if !s.failed && !hangs {
@@ -156,6 +160,7 @@ func (q *Quorum) Learn(p Latency) {
 	for i := range q.members {
 		m := &q.members[i]
 		m.hedgeDelay, m.known, m.failing, m.distant = p.HedgeAfter[i], p.Answered.Has(i), p.Failed.Has(i), p.Distant.Has(i)
+		m.idle = p.Idle.Has(i)
 	}
 }
 
@@ -203,6 +208,14 @@ func (q *Quorum) giveUpAfter(i int) time.Duration {
 // skipOptional reports whether optional requests should skip store i, because it is unhealthy and
 // not due for a probe.
 func (q *Quorum) skipOptional(i int) bool { return q.unhealthy.Has(i) && !q.probeDue.Has(i) }
+
+// skipRepair reports whether a held lease should postpone the repair of store i. The estimate of an
+// unhealthy store may be out of date, and a lease without that store's vote tolerates one failure
+// fewer. The store is therefore skipped only while other calls are testing it, so that requests do
+// not pile up if it hangs, and only if the lease can be renewed without it.
+func (q *Quorum) skipRepair(i int) bool {
+	return q.skipOptional(i) && !q.members[i].idle && q.cfg.Rule.Met(q.Votes()&^q.unhealthy)
+}
 
 // nextToAsk returns the next store to query, or -1 if there is none. It follows the ranking that
 // all clients share, with these exceptions. Stores that reported a holder in the last attempt come

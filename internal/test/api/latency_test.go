@@ -156,3 +156,26 @@ func TestHeldLockIsReportedWhileAMinorityHangs(t *testing.T) {
 		}
 	}
 }
+
+func TestNewLeaseUsesAStoreThatHasRecovered(t *testing.T) {
+	for name, order := range map[string]quorum.Order{"default": quorum.QuorumAtOnce, "in order": quorum.InOrder} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker(quorum.TTL(3*time.Second), quorum.AskOrder(order))
+				b.spoil[0].Set(storetest.Always(storetest.Fail(nil)))
+				_ = must(t, l, "earlier", quorum.AskOrder(quorum.AllAtOnce)).Release(t.Context())
+				time.Sleep(6 * time.Second) // each failed retry of the release doubles the time until the next probe
+				b.spoil[0].Set()
+				lease := must(t, l, "k")
+				b.settle()
+				if n := b.storesHolding("k"); n != 3 {
+					t.Errorf("%d stores have a vote, want 3", n)
+				}
+				b.spoil[1].Set(storetest.Always(storetest.Fail(nil)))
+				if time.Sleep(time.Minute); lease.Err() != nil {
+					t.Error(lease.Err())
+				}
+			})
+		})
+	}
+}
