@@ -80,16 +80,16 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		return
 	}
 	n := q.round.n
-	var done, votes Set
+	var done, possible Set
 	waiting := false
 	for i := range q.members {
 		m := &q.members[i]
-		if m.vote == granted {
-			votes = votes.With(i)
-			if m.extendedRound == n {
-				done = done.With(i)
-				continue
-			}
+		if m.vote == granted || m.repairing(n) {
+			possible = possible.With(i)
+		}
+		if m.vote == granted && m.extendedRound == n {
+			done = done.With(i)
+			continue
 		}
 		asked := m.want != wantNothing || m.busy && m.call.verb != Release && m.call.round == n
 		waiting = waiting || asked && !m.timedOut
@@ -100,7 +100,7 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		q.ttl = q.round.ttl
 		q.until = max(q.until, q.roundValidity())
 	}
-	if !q.round.won && !q.rulesOutSuccessor(now, votes) {
+	if !q.round.won && !q.rulesOutSuccessor(now, possible) {
 		// The outstanding responses cannot complete a quorum even if all succeed (I5).
 		q.round.active = false
 		q.lose()

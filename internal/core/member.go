@@ -128,6 +128,11 @@ func (m *member) mayHold() bool { return m.contacted && (!m.clean || m.mayArrive
 // count even though it was granted.
 func (m *member) confirmTimedOut() bool { return m.busy && m.timedOut && m.call.verb == Extend }
 
+// repairing reports whether a repair that can count in the given round is in flight.
+func (m *member) repairing(round uint32) bool {
+	return m.busy && !m.timedOut && m.call.kind == Repair && m.call.round == round
+}
+
 // noteLeftover records whether a completed Acquire may have left state in the store.
 func (m *member) noteLeftover(a Answer, bugs Bugs) {
 	switch a.Outcome {
