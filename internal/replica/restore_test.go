@@ -179,3 +179,22 @@ func TestOneFailedRequestLosesNoValues(t *testing.T) {
 		f.mustRestore(t, 2)
 	}
 }
+
+// In a change from the stores 3 to 5 to the stores 0 to 2, the new set has already been opened and
+// has acknowledged a write that only source still has.
+func TestLateTransferDoesNotCompleteAStoreThatLacksNewerValues(t *testing.T) {
+	f := newFixture()
+	for range 3 {
+		f.Stores = append(f.Stores, newFixture().stale)
+	}
+	newSet := f.Quorum
+	oldSet := func(has func(int) bool) bool { return newSet(func(i int) bool { return has(i + 3) }) }
+	f.WriteQuorum = func(context.Context) Quorum {
+		return func(has func(int) bool) bool { return oldSet(has) || newSet(has) }
+	}
+	f.source.before = func(string) error { return errors.New("connection refused") }
+	err := f.Transfer(t.Context(), oldSet, newSet, func(i int) bool { return i < 3 })
+	if err == nil || f.target.complete() {
+		t.Errorf("Transfer = %v; complete: %v", err, f.target.complete())
+	}
+}

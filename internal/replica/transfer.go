@@ -56,6 +56,10 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	if err := check(); err != nil {
 		return err
 	}
+	// The new set may have been opened by a faster operator and have acknowledged writes since.
+	if slices.ContainsFunc(targets, v.pending) && !s.covers(s.WriteQuorum(ctx), v.complete) {
+		return s.explain(errors.New("the new set may be in use, and too few of its stores can provide their values"), v)
+	}
 	s.markComplete(ctx, v, targets)
 	return check()
 }
