@@ -52,6 +52,8 @@ func (u *Operation) Run(ctx context.Context) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	calls := context.WithoutCancel(ctx) // client libraries may close the connection of a canceled call
+	running, stop := context.WithCancel(calls)
+	defer stop()
 	replies := make(chan fanout.Reply[core.ValueAnswer], len(u.Servers))
 	for u.Register.Stage() == core.RegisterActive {
 		for _, c := range u.Register.Calls() {
@@ -61,7 +63,11 @@ func (u *Operation) Run(ctx context.Context) error {
 				ctx, cancel := context.WithTimeout(calls, limit)
 				defer cancel()
 				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (core.ValueAnswer, error) {
-					return swapValue(ctx, s, u.Request, c.Old, c.Put)
+					a, err := swapValue(ctx, s, u.Request, c.Old, c.Put)
+					if err == nil && !a.Complete && u.awaitRaise(running, s) {
+						return swapValue(ctx, s, u.Request, c.Old, c.Put)
+					}
+					return a, err
 				})
 				done(reply.Err == nil && !reply.Value.Complete)
 				reply.Store = c.Store
@@ -89,6 +95,28 @@ func (u *Operation) Run(ctx context.Context) error {
 	}
 	return nil
 }
+
+// awaitRaise waits for an incomplete server if a membership change is raising it, and reports
+// whether it has become complete. [Set.KeepComplete] needs three requests from the raise until it
+// has marked the server as complete again, and it raises all servers at the same time.
+func (u *Operation) awaitRaise(ctx context.Context, s Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, 3*u.Request.Limit)
+	defer cancel()
+	store := NewStore(s, u.Request, 0)
+	for pause := time.Millisecond; ; pause = min(2*pause, maxRaisePause) {
+		a, err := read(ctx, store, RecordKey)
+		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= u.Request.MaxTTL/2 {
+			return err == nil && a.Complete
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+const maxRaisePause = 50 * time.Millisecond
 
 // failOverdue records a timeout for the calls that have exceeded the limit of a request, so that the
 // caller can distinguish hung servers from those that it did not wait for.

@@ -69,7 +69,7 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 //
 // A store that loses data stays in quarantine for MaxTTL. So if it was complete before the raise and
 // is not in quarantine shortly afterwards, it has lost nothing in between. RaisedAt tells clients
-// that find it incomplete in the meantime not to report a loss.
+// that find it incomplete in the meantime to wait for it, and not to report a loss.
 func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, raise func()) {
 	store, start := s.Stores[i], c.Now()
 	complete := false

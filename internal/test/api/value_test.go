@@ -403,3 +403,31 @@ func TestJobsDoNotRunAgainDuringAChange(t *testing.T) {
 		})
 	}
 }
+
+func TestValuesRemainAvailableWhileAChangeRaisesTheStores(t *testing.T) {
+	inBubble(t, 4, func(t *testing.T, b *bed) {
+		// With one store down, the joint set needs all others. The operator's links are slow.
+		b.spoil[2].Set(storetest.Always(storetest.Fail(nil)))
+		m := newMigration(t, b, []int{0, 1, 2}, []int{0, 1, 3})
+		slow := &bed{t: t}
+		for i, s := range b.spoil {
+			slow.spoil = append(slow.spoil, storetest.Spoil(s, storetest.Always(storetest.Latency(time.Duration(i+1)*100*time.Millisecond))))
+		}
+		operator := newMigration(t, slow, []int{0, 1, 2}, []int{0, 1, 3})
+		_, _ = quorum.Change(t.Context(), operator.old, operator.new, quorum.ChangeJoined)
+		lease := must(t, m.between, "k")
+		opened := make(chan quorum.ChangeStage, 1)
+		go func() { // exits when the stage is reached
+			report, _ := quorum.Change(t.Context(), operator.old, operator.new, quorum.ChangeOpened)
+			opened <- report.Stage
+		}()
+		for ; len(opened) == 0; time.Sleep(50 * time.Millisecond) {
+			if err := lease.SetValue(t.Context(), "v"); err != nil {
+				t.Error(err)
+			}
+		}
+		if stage := <-opened; stage != quorum.ChangeOpened {
+			t.Errorf("the change stopped at %v", stage)
+		}
+	})
+}
