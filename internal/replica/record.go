@@ -31,7 +31,10 @@ type progress struct {
 	After     string    `json:"after,omitempty"`     // all keys up to this one have been copied
 	Uncovered bool      `json:"uncovered,omitempty"` // some were copied from stores that did not cover the set
 	WaitUntil time.Time `json:"wait_until,omitzero"` // when to stop waiting for unavailable stores
+	Scan      scan      `json:"scan,omitzero"`       // replaces After if the keys take more than one page
 }
+
+func (p progress) started() bool { return p.After != "" || p.Scan.started() }
 
 // in returns the progress that was made in an epoch.
 func (p progress) in(e Epoch) progress {

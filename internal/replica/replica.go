@@ -31,8 +31,9 @@ type Store interface {
 	Epoch(ctx context.Context) (Epoch, error)
 	// Swap replaces old with put, and returns the resulting value. It only reads if they are equal.
 	Swap(ctx context.Context, key string, old, put core.Value) (core.ValueAnswer, error)
-	// Keys returns the keys that have a value, in any order.
-	Keys(ctx context.Context) ([]string, error)
+	// Keys returns one page of the keys that have a value, in any order. from is empty for the first
+	// page, and next is empty after the last.
+	Keys(ctx context.Context, from string) (keys []string, next string, err error)
 	// MarkComplete marks the store as complete for the epoch with the given base.
 	MarkComplete(ctx context.Context, base int64) error
 }
@@ -41,7 +42,8 @@ type Store interface {
 type Epoch struct {
 	Base        int64 // changes whenever a quarantine ends
 	Quarantined bool
-	Elapsed     bool // the quarantine period is over, but no client has ended it yet
+	Elapsed     bool   // the quarantine period is over, but no client has ended it yet
+	Server      string // identifies the server's process, if known
 }
 
 // Quorum reports whether the stores for which has returns true form a quorum.
@@ -147,23 +149,9 @@ func (s *Set) explain(err error, v survey) error {
 	return err
 }
 
-// listKeys returns the sorted keys of all responding stores. A store that lost data while it was
-// being listed is marked as failed.
-func (s *Set) listKeys(ctx context.Context, v survey) []string {
-	lists := make([][]string, len(v))
-	v.each(v.filter(v.responded), func(i int) (err error) {
-		if lists[i], err = s.Stores[i].Keys(ctx); err != nil || !v.complete(i) {
-			return err
-		}
-		return s.checkEpoch(ctx, i, v[i].Epoch)
-	})
-	keys := slices.DeleteFunc(slices.Concat(lists...), func(key string) bool { return key == RecordKey })
-	slices.Sort(keys)
-	return slices.Compact(keys)
-}
-
 func (s *Set) checkEpoch(ctx context.Context, i int, want Epoch) error {
 	got, err := s.Stores[i].Epoch(ctx)
+	got.Server = want.Server // a restart that lost no data does not end the epoch
 	if err == nil && got != want {
 		return errRestarted
 	}

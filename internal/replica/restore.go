@@ -120,51 +120,99 @@ func (r *restoration) anyStoreReturned(ctx context.Context) bool {
 
 func (r *restoration) run(ctx context.Context, stop func() bool) error {
 	v := r.states
-	sources := v.filter(v.responded)
-	all := r.listKeys(ctx, v)
+	responding, sources := v.filter(v.responded), v.filter(v.responded)
+	if r.covered {
+		sources = v.filter(v.complete) // they have every acknowledged value
+	}
+	found := slices.ContainsFunc(r.targets, func(i int) bool { return r.progress(i).started() })
+	copied := map[string]bool{} // sources may list a key in different rounds
+	at := r.sharedScan(scan{})
 	for {
-		keys := r.remaining(all)
-		batch := keys[:min(batchSize, len(keys))]
-		r.copyBatch(ctx, v, batch, r.targets)
-		// If the set is not covered, any store may have the last copy of a value.
-		if r.covered && !r.covers(r.writers, v.complete) || !r.covered && !slices.Equal(sources, v.filter(v.responded)) {
-			return errInterrupted
-		}
-		if len(batch) == len(keys) {
-			return r.finish(ctx, len(all) > 0)
-		}
-		v.each(r.targets, func(i int) error {
-			return r.save(ctx, i, func(rec *record) {
-				rec.After, rec.WaitUntil = max(rec.After, batch[len(batch)-1]), time.Time{}
-				rec.Uncovered = rec.Uncovered || !r.covered
-			})
-		})
-		if stop() {
-			return errInterrupted
+		pages, number := r.listRound(ctx, v, sources, at), at.Round
+		found = found || len(pages.keys) > 0
+		keys := slices.DeleteFunc(pages.keys, func(key string) bool { return copied[key] })
+		for at.Round == number {
+			if keys = r.remaining(keys); at.Digest == pages.digest {
+				keys = keysAfter(keys, at.After)
+			}
+			batch := keys[:min(batchSize, len(keys))]
+			keys = keys[len(batch):]
+			r.copyBatch(ctx, v, batch, r.targets)
+			// If the set is not covered, any store may have the last copy of a value.
+			if r.covered && !r.covers(r.writers, v.complete) || !r.covered && !slices.Equal(responding, v.filter(v.responded)) ||
+				!slices.ContainsFunc(r.targets, v.responded) {
+				return errInterrupted
+			}
+			for _, key := range batch {
+				copied[key] = true
+			}
+			after := ""
+			switch {
+			case len(keys) == 0 && pages.last:
+				return r.finish(ctx, found)
+			case len(keys) == 0:
+				at = pages.next
+			case pages.whole:
+				after = batch[len(batch)-1]
+			default:
+				at.Digest, at.After = pages.digest, batch[len(batch)-1]
+			}
+			if found { // saved progress implies that there are values
+				r.checkpoint(ctx, after, at)
+				at = r.sharedScan(at)
+			}
+			if stop() {
+				return errInterrupted
+			}
 		}
 	}
 }
 
-// remaining returns the keys after the earliest checkpoint of the targets that have not failed.
-// Concurrent clients share checkpoints, so a slow client skips what a faster one has copied.
-func (r *restoration) remaining(keys []string) []string {
-	start := len(keys)
+// checkpoint saves the progress in the targets. Concurrent clients share checkpoints, so that a slow
+// client skips what a faster one has copied.
+func (r *restoration) checkpoint(ctx context.Context, after string, at scan) {
+	r.states.each(r.targets, func(i int) error {
+		known := r.progress(i).Scan
+		return r.save(ctx, i, func(rec *record) {
+			if rec.Scan.equal(known) || !rec.Scan.ahead(at) {
+				rec.Scan = at
+			}
+			rec.After, rec.WaitUntil = max(rec.After, after), time.Time{}
+			rec.Uncovered = rec.Uncovered || !r.covered
+		})
+	})
+}
+
+// sharedScan returns the position that all responding targets have saved, or own if they differ.
+// Cursors are opaque, so it is not possible to choose the earliest.
+func (r *restoration) sharedScan(own scan) scan {
+	var saved []scan
 	for _, i := range r.targets {
-		n, found := slices.BinarySearch(keys, r.progress(i).After)
-		if found {
-			n++
-		}
 		if r.states.responded(i) {
-			start = min(start, n)
+			saved = append(saved, r.progress(i).Scan)
 		}
 	}
-	return keys[start:]
+	if saved = slices.CompactFunc(saved, scan.equal); len(saved) != 1 {
+		return own
+	}
+	return saved[0]
+}
+
+// remaining returns the keys after the earliest [progress.After] of the targets that have not failed.
+func (r *restoration) remaining(keys []string) (longest []string) {
+	for _, i := range r.targets {
+		if rest := keysAfter(keys, r.progress(i).After); r.states.responded(i) && len(rest) > len(longest) {
+			longest = rest
+		}
+	}
+	return longest
 }
 
 // save edits a target's record. It fails if an earlier checkpoint has disappeared.
 func (r *restoration) save(ctx context.Context, i int, edit func(*record)) (err error) {
 	r.states[i].record, err = updateRecord(ctx, r.Stores[i], func(rec *record) error {
-		if rec.progress = rec.in(r.states[i].Epoch); rec.After < r.progress(i).After {
+		rec.progress = rec.in(r.states[i].Epoch)
+		if known := r.progress(i); rec.After < known.After || known.started() && !rec.started() {
 			return errRestarted
 		}
 		edit(rec)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -16,16 +17,18 @@ type fakeStore struct {
 	mu           sync.Mutex
 	values       map[string]core.Value
 	base, marked int64
+	pageSize     int                     // 0 lists all keys in one page
+	restarted    bool                    // without data loss; reverses the order of the pages
 	before       func(call string) error // called with the key, or with "epoch" or "keys"
 }
 
-func (s *fakeStore) Name() string { return "fake" }
+func (s *fakeStore) Name() string { return fmt.Sprintf("fake %p", s) }
 
 func (s *fakeStore) Epoch(context.Context) (Epoch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.before("epoch")
-	return Epoch{Base: s.base}, err
+	return Epoch{Base: s.base, Server: fmt.Sprint(s.restarted)}, err
 }
 
 func (s *fakeStore) Swap(_ context.Context, key string, old, put core.Value) (core.ValueAnswer, error) {
@@ -40,11 +43,22 @@ func (s *fakeStore) Swap(_ context.Context, key string, old, put core.Value) (co
 	return core.ValueAnswer{Value: s.values[key], Complete: s.complete()}, nil
 }
 
-func (s *fakeStore) Keys(context.Context) ([]string, error) {
+func (s *fakeStore) Keys(_ context.Context, from string) (keys []string, next string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.before("keys")
-	return slices.Collect(maps.Keys(s.values)), err
+	err = s.before("keys")
+	if s.pageSize == 0 {
+		return slices.Collect(maps.Keys(s.values)), "", err
+	}
+	keys = slices.Sorted(maps.Keys(s.values))
+	if s.restarted {
+		slices.Reverse(keys)
+	}
+	start, _ := strconv.Atoi(from)
+	if keys = keys[start:]; len(keys) > s.pageSize {
+		keys, next = keys[:s.pageSize], strconv.Itoa(start+s.pageSize)
+	}
+	return keys, next, err
 }
 
 func (s *fakeStore) MarkComplete(_ context.Context, base int64) error {
@@ -197,4 +211,77 @@ func TestLateTransferDoesNotCompleteAStoreThatLacksNewerValues(t *testing.T) {
 	if err == nil || f.target.complete() {
 		t.Errorf("Transfer = %v; complete: %v", err, f.target.complete())
 	}
+}
+
+// newPagedFixture returns a fixture in which only source has keys, and lists them in pages.
+func newPagedFixture(pageSize int) *fixture {
+	f := newFixture()
+	clear(f.stale.values)
+	f.source.pageSize = pageSize
+	return f
+}
+
+func TestEachClientContinuesAPagedListing(t *testing.T) {
+	for _, pageSize := range []int{batchSize / 2, batchSize + 10} {
+		f := newPagedFixture(pageSize)
+		calls := map[string]int{}
+		f.source.before = func(call string) error { calls[call]++; return nil }
+		for clients := 1; f.restore(t.Context(), always) != nil; clients++ {
+			if calls["keys"] != clients || clients > 6 {
+				t.Fatalf("pages of %d: %d clients listed %d pages", pageSize, clients, calls["keys"])
+			}
+		}
+		f.mustRestore(t, 2)
+		for n := range fixtureKeys {
+			if calls[keyName(n)] != 1 {
+				t.Fatalf("pages of %d: key %d was read %d times", pageSize, n, calls[keyName(n)])
+			}
+		}
+	}
+}
+
+func TestPagedListingSkipsNoKeyWhenItsOrderChanges(t *testing.T) {
+	for checkpoints := 1; checkpoints <= 3; checkpoints++ {
+		f := newPagedFixture(batchSize + 10)
+		for range checkpoints {
+			_ = f.restore(t.Context(), always)
+		}
+		f.source.restarted = true
+		f.mustRestore(t, 2)
+	}
+}
+
+func TestPagedListingSkipsNoKeyWhenAPageGrows(t *testing.T) {
+	f := newPagedFixture(batchSize + 10)
+	f.source.restarted = true
+	_ = f.restore(t.Context(), always)
+	f.source.pageSize *= 2
+	f.mustRestore(t, 2)
+}
+
+func TestPagedListingSkipsNoKeyForASecondTarget(t *testing.T) {
+	f := newPagedFixture(batchSize)
+	_ = f.restore(t.Context(), always)
+	_ = f.stale.wipe()
+	f.mustRestore(t, 2)
+	if got := len(f.stale.values); !f.stale.complete() || got < fixtureKeys {
+		t.Errorf("the second target has %d keys; complete: %v", got, f.stale.complete())
+	}
+}
+
+// Earlier releases know only After, and take it to cover every key that sorts before it.
+func TestPagedListingSharesItsRecordWithEarlierReleases(t *testing.T) {
+	f := newPagedFixture(batchSize + 10)
+	f.source.restarted = true
+	_ = f.restore(t.Context(), always)
+	if after := decodeRecord(f.target.values[RecordKey]).After; after != "" {
+		t.Errorf("After = %q although earlier keys have not been copied", after)
+	}
+	f.target.values[keyName(0)] = written(2)
+	f.target.values[RecordKey] = core.Value{Text: fmt.Sprintf(`{"base":1,"after":%q}`, keyName(0))}
+	f.source.on(keyName(0), 1, func() error {
+		t.Error("a key before the checkpoint was read again")
+		return nil
+	})
+	f.mustRestore(t, 2)
 }

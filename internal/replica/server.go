@@ -42,7 +42,7 @@ func (s *serverStore) Epoch(ctx context.Context) (Epoch, error) {
 		return Epoch{}, nil
 	}
 	a, err := call(ctx, s.request.Limit, s, func(ctx context.Context) (core.Answer, error) { return s.ReadStep(ctx, s.request) })
-	return Epoch{Base: a.Step.Base, Quarantined: a.Step.Quarantine != "", Elapsed: a.Step.Over}, err
+	return Epoch{Base: a.Step.Base, Quarantined: a.Step.Quarantine != "", Elapsed: a.Step.Over, Server: a.Server}, err
 }
 
 func (s *serverStore) Swap(ctx context.Context, key string, old, put core.Value) (core.ValueAnswer, error) {
@@ -57,23 +57,18 @@ func (s *serverStore) Swap(ctx context.Context, key string, old, put core.Value)
 	return a, err
 }
 
-func (s *serverStore) Keys(ctx context.Context) (keys []string, _ error) {
+func (s *serverStore) Keys(ctx context.Context, from string) (keys []string, next string, err error) {
 	type page struct {
 		keys []string
 		next string
 	}
 	r := s.request
 	r.Key, r.Limit = RecordKey, s.bulkLimit
-	for from := ""; ; {
-		p, err := call(ctx, r.Limit, s, func(ctx context.Context) (p page, err error) {
-			p.keys, p.next, err = s.ListValues(ctx, r, from)
-			return p, err
-		})
-		if keys = append(keys, p.keys...); err != nil || p.next == "" {
-			return keys, err
-		}
-		from = p.next
-	}
+	p, err := call(ctx, r.Limit, s, func(ctx context.Context) (p page, err error) {
+		p.keys, p.next, err = s.ListValues(ctx, r, from)
+		return p, err
+	})
+	return p.keys, p.next, err
 }
 
 func (s *serverStore) MarkComplete(ctx context.Context, base int64) error {

@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// scan is a position in the listings of the sources. A restoration proceeds in rounds, each of which
+// lists the next page of every source and copies those keys in sorted order. Because the position
+// is saved in the targets, no client has to list all keys before it can make progress.
+//
+// Clients of earlier releases ignore a scan, and drop it when they save their own progress.
+type scan struct {
+	Round int `json:"round"`
+	// Cursors has the start of the current page of each source, by sourceID. All keys of the earlier
+	// pages have been copied. A source without an entry is at its first page.
+	Cursors map[string]cursor `json:"cursors,omitempty"`
+	// The keys of the current round up to After have been copied. This holds only for the round with
+	// the given digest, because a cursor may yield a page with other bounds the next time.
+	Digest string `json:"digest,omitempty"`
+	After  string `json:"after,omitempty"`
+}
+
+type cursor struct {
+	From []byte `json:"from,omitempty"` // opaque, so not necessarily UTF-8
+	Done bool   `json:"done,omitempty"`
+}
+
+func (s scan) started() bool { return s.Round > 0 || s.After != "" }
+
+func (s scan) ahead(of scan) bool {
+	return s.Round > of.Round || s.Round == of.Round && s.Digest == of.Digest && s.After > of.After
+}
+
+func (s scan) equal(other scan) bool {
+	return s.Round == other.Round && s.Digest == other.Digest && s.After == other.After &&
+		maps.EqualFunc(s.Cursors, other.Cursors, func(a, b cursor) bool { return a.Done == b.Done && slices.Equal(a.From, b.From) })
+}
+
+// sourceID identifies a listing that a cursor can continue. A store that has lost data or has been
+// restored has other keys, and a restarted server may list its keys in another order.
+func sourceID(name string, st state) string {
+	return digest(name, st.Base, st.Quarantined, st.Server, st.complete)
+}
+
+func digest(values ...any) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%#v", values))
+	return fmt.Sprintf("%x", sum[:8])
+}
+
+// round is one page of each source.
+type round struct {
+	keys   []string // sorted
+	digest string   // identifies the bounds of the pages
+	next   scan     // the position once all keys have been copied
+	last   bool     // no source has a further page
+	whole  bool     // the pages contain all keys of the sources
+}
+
+// listRound lists the pages at a position. A source that lost data while it was being listed is
+// marked as failed.
+func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) round {
+	ids, pages, ends := make([]string, len(v)), make([][]string, len(v)), make([]cursor, len(v))
+	v.each(sources, func(i int) error {
+		ids[i] = sourceID(s.Stores[i].Name(), v[i])
+		if ends[i] = at.Cursors[ids[i]]; ends[i].Done {
+			return nil
+		}
+		keys, next, err := s.Stores[i].Keys(ctx, string(ends[i].From))
+		pages[i], ends[i] = keys, cursor{From: []byte(next), Done: next == ""}
+		if err != nil || !v.complete(i) {
+			return err
+		}
+		return s.checkEpoch(ctx, i, v[i].Epoch)
+	})
+	r := round{next: scan{Round: at.Round + 1, Cursors: map[string]cursor{}}, last: true}
+	maps.Copy(r.next.Cursors, at.Cursors)
+	var bounds []string
+	for _, i := range sources {
+		if v.responded(i) {
+			start := at.Cursors[ids[i]]
+			bounds = append(bounds, digest(ids[i], string(start.From), start.Done, string(ends[i].From)))
+			r.next.Cursors[ids[i]], r.last = ends[i], r.last && ends[i].Done
+		}
+	}
+	slices.Sort(bounds) // clients may order the stores differently
+	r.digest, r.whole = digest(bounds), r.last && len(at.Cursors) == 0
+	r.keys = slices.DeleteFunc(slices.Concat(pages...), func(key string) bool { return key == RecordKey })
+	slices.Sort(r.keys)
+	r.keys = slices.Compact(r.keys)
+	return r
+}
+
+// listKeys returns the sorted keys of all responding stores.
+func (s *Set) listKeys(ctx context.Context, v survey) (keys []string) {
+	for r := (round{}); !r.last; {
+		r = s.listRound(ctx, v, v.filter(v.responded), r.next)
+		keys = append(keys, r.keys...)
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// keysAfter returns the sorted keys that follow key.
+func keysAfter(keys []string, key string) []string {
+	n, found := slices.BinarySearch(keys, key)
+	if found {
+		n++
+	}
+	return keys[n:]
+}
