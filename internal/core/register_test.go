@@ -382,19 +382,34 @@ func TestRegisterSearch(t *testing.T) {
 
 // TestRegisterMutants checks that the search finds a violation if a rule is omitted.
 func TestRegisterMutants(t *testing.T) {
-	for _, mutant := range []string{"blind writes", "incomplete stores count", "operations without a deadline", "restored from incomplete stores"} {
+	for mutant, faults := range map[string]registerBudget{
+		"blind writes":                    {dataLoss: 1, lost: 1},
+		"incomplete stores count":         {dataLoss: 1, lost: 1},
+		"operations without a deadline":   {dataLoss: 1, lost: 1},
+		"restored from incomplete stores": {dataLoss: 2},
+	} {
 		t.Run(mutant, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 1))
-			for range 200_000 {
-				st := newRegisterState(registerBudget{dataLoss: 1, lost: 1}, mutant)
-				for st.violation == "" {
-					moves := st.moves(2)
-					if len(moves) == 0 {
+			for walks := range 50_000 {
+				// A uniform walk would nearly always spend its faults and start the second holder before
+				// the first has written anything, so each becomes possible at a random step.
+				st, holders := newRegisterState(registerBudget{}, mutant), 1
+				faultsAt, secondAt := random.IntN(16), random.IntN(24)
+				for step := 0; st.violation == ""; step++ {
+					if step == faultsAt {
+						st.left = faults
+					}
+					if step == secondAt {
+						holders = 2
+					}
+					if moves := st.moves(holders); len(moves) > 0 {
+						st = moves[random.IntN(len(moves))].next
+					} else if step > max(faultsAt, secondAt) {
 						break
 					}
-					st = moves[random.IntN(len(moves))].next
 				}
 				if st.violation != "" {
+					t.Logf("detected after %d walks", walks+1)
 					return
 				}
 			}
