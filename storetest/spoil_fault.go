@@ -172,6 +172,11 @@ func orSpoiled(err error) error {
 
 // sleep waits for d, or returns the context's error if that is done first.
 func sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		// With the race detector, a select on a timer that is already due can crash Go 1.26 in a
+		// synctest bubble.
+		return ctx.Err()
+	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"context"
+	"sync"
 
 	"github.com/quorumlock/quorum"
 )
@@ -128,14 +129,29 @@ func (m *membership) Serve(ctx context.Context, r quorum.Request, from, to []quo
 type watcher struct{ link }
 
 // Watch runs until its context is done, even with faults that let a request outlive its call.
-// Faults apply only to the start of the watch.
+// Faults apply only to the start of the watch. A request that outlives the call never calls tell
+// after Watch has returned.
 func (w *watcher) Watch(ctx context.Context, r quorum.Request, tell func(quorum.Wake)) error {
+	var mu sync.Mutex
+	returned := false
+	defer func() {
+		mu.Lock()
+		defer mu.Unlock()
+		returned = true
+	}()
+	forward := func(wake quorum.Wake) {
+		mu.Lock()
+		defer mu.Unlock()
+		if !returned {
+			tell(wake)
+		}
+	}
 	_, err := through(ctx, w.Spoiled, VerbWatch, r, func(context.Context) (struct{}, error) {
 		under, ok := quorum.As[quorum.Watcher](w.wrapped())
 		if !ok {
 			return struct{}{}, quorum.Undelivered(quorum.ErrUnsupported)
 		}
-		return struct{}{}, under.Watch(ctx, r, tell)
+		return struct{}{}, under.Watch(ctx, r, forward)
 	})
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -343,4 +344,34 @@ func TestOptionalInterfacesArePreserved(t *testing.T) {
 func TestWrappedStorePassesSuite(t *testing.T) {
 	f := manual(func(s *MapStore) quorum.Store { return storetest.Spoil(s) })
 	storetest.Run(t, f)
+}
+
+func TestLateWatchReportsNothingAfterItHasReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := storetest.Spoil(memstore.New("a"), storetest.Always(storetest.LateApply(time.Second, storetest.ErrSpoiled)))
+		defer s.Close()
+		w, _ := quorum.As[quorum.Watcher](s)
+		err := w.Watch(within(t, time.Minute), ask(testOwner(1)), func(wake quorum.Wake) { t.Errorf("got %+v after Watch returned", wake) })
+		if !errors.Is(err, storetest.ErrSpoiled) {
+			t.Errorf("Watch = %v, want the injected fault", err)
+		}
+		s.Wait()
+	})
+}
+
+func TestZeroLatencyAppliesARequestUnlessItsContextIsDone(t *testing.T) {
+	bubble(t, func(t *testing.T, s *storetest.Spoiled, under *MapStore) {
+		s.Set(storetest.Always(storetest.Latency(0)))
+		for range 100 {
+			if _, err := s.Acquire(within(t, 0), ask(testOwner(1))); err == nil {
+				t.Fatal("the request succeeded although its context was done")
+			}
+		}
+		if sent := s.Log(func(c storetest.Call) bool { return c.Sent > 0 }); len(sent) > 0 {
+			t.Errorf("%d requests were forwarded although their context was done", len(sent))
+		}
+		if _, err := s.Acquire(t.Context(), ask(testOwner(1))); err != nil || !taken(t, under) {
+			t.Errorf("Acquire = %v, want a vote", err)
+		}
+	})
 }
