@@ -24,8 +24,10 @@ type Status struct {
 	Stores  []StoreStatus // one per server, including those in nested sets
 	// Spare is how many more stores may fail, whichever they are, before locks, values or
 	// [Locker.Once] become unavailable. It is -1 if any of them is unavailable now. A store
-	// counts only if it votes and has all its values. Only [Locker.Inspect] sets Spare and the
-	// following fields, for any key.
+	// counts only if it votes and has all its values. If the key has been held for at least a
+	// second, Spare is also at most the number of failures that its holders survive, for which a
+	// store counts only if it has their votes. Only [Locker.Inspect] sets Spare and the following
+	// fields, for any key.
 	Spare int
 	// LocksOnly reports that plain locks can be acquired although Spare is -1, because too few
 	// stores have all their values.
@@ -182,6 +184,14 @@ func summarize(stores []StoreStatus) []status.Store {
 		}
 		if h := s.State.Holders; len(h) > 0 {
 			states[i].Held, states[i].Shared, states[i].Owner = true, h[0].Mode == ModeShared, h[0].Owner
+		}
+		now := s.State.Time
+		if now.IsZero() { // a store without a clock records the time of its clients
+			now = time.Now()
+		}
+		for _, h := range s.State.Holders {
+			young := now.Sub(h.Since) < status.YoungFor
+			states[i].Votes = append(states[i].Votes, status.Vote{Owner: h.Owner, Young: young})
 		}
 	}
 	return states

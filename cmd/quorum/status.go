@@ -34,6 +34,7 @@ KEY#2 and so on. For a --once job, show the last completed tick; --json includes
 The last line shows how many more stores may fail or be restarted. A restarted store counts
 once it can vote and its values, including completed --once jobs, have been restored. With
 --spare, status spends up to 30 seconds restoring them, and the next call resumes the work.
+--spare also requires that KEY, or without KEY every held lock, survives those failures.
 Before you restart the next server, wait for this to succeed: quorum status --spare 1
 
 Exit codes:
@@ -80,7 +81,7 @@ Exit codes:
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().IntVar(&spare, "spare", 0, "exit 0 if the quorum tolerates this many more store failures, otherwise 69, regardless of holders")
+	cmd.Flags().IntVar(&spare, "spare", 0, "exit 0 if the quorum tolerates this many more store failures, otherwise 69, whether or not KEY is held")
 	return cmd
 }
 
@@ -279,6 +280,26 @@ const (
 	countTimeout    = 3 * time.Second // the timeout for counting them
 )
 
+// leastSpare returns the status of the listed lock that survives the fewest store failures, or
+// overall if none survives fewer than the set itself.
+func (s *session) leastSpare(ctx context.Context, overall *quorum.Status, list *quorum.Listing) *quorum.Status {
+	ctx, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
+	defer cancel()
+	for _, listed := range list.Names {
+		if overall.Spare <= 0 || !view.LacksVotes(listed) {
+			continue
+		}
+		status, err := s.Inspect(ctx, listed.Key)
+		if err != nil || ctx.Err() != nil {
+			break
+		}
+		if status.Spare < overall.Spare {
+			overall = status
+		}
+	}
+	return overall
+}
+
 // showOverview implements quorum status without a key: it shows whether a quorum is available and,
 // if not, why. The status is returned even with an error that sets the exit code.
 func (s *session) showOverview(ctx context.Context, wait time.Duration, asJSON bool, stdout, stderr io.Writer) (*quorum.Status, error) {
@@ -291,6 +312,9 @@ func (s *session) showOverview(ctx context.Context, wait time.Duration, asJSON b
 	list, err := s.List(limited, maxCountedLocks)
 	if err != nil {
 		return nil, err
+	}
+	if wait > 0 { // --spare
+		status = s.leastSpare(ctx, status, list)
 	}
 	if asJSON {
 		err = printOverviewJSON(stdout, status, list)

@@ -345,3 +345,20 @@ func TestOlderClientRestoresValuesDespiteRecoveryRecord(t *testing.T) {
 		t.Errorf("%d completed jobs ran again", ran)
 	}
 }
+
+func TestSpareRequiresThatHeldLocksSurvive(t *testing.T) {
+	useLongTTL(t)
+	nodes, set := newRedisSet(t, 3)
+	hold(t, set, "held")
+	run(t, set, "status", "--spare", "1", "free").expect(0)
+	client := redis.NewClient(&redis.Options{Addr: nodes[0].Addr})
+	defer client.Close()
+	eventually(t, time.Minute, "the missing vote to be reported", func() bool {
+		for _, key := range client.Keys(t.Context(), "*held*").Val() {
+			client.Del(t.Context(), key)
+		}
+		return run(t, set, "status", "--spare", "1", "held").code == exit.Outage
+	})
+	run(t, set, "status", "--spare", "1").expect(exit.Outage).output(`the holder of "held" could lose the lock`)
+	run(t, set, "status", "--spare", "0").expect(0)
+}

@@ -19,12 +19,22 @@ type Store struct {
 	Held   bool
 	Shared bool   // held by readers
 	Owner  string // the first holder
+	Votes  []Vote // of all holders
 
 	Quarantine     bool
 	QuarantineLeft time.Duration
 	Unused         bool // see [core.StepReading]
 	LacksValues    bool
 }
+
+// Vote is a holder's vote in one store.
+type Vote struct {
+	Owner string
+	Young bool // granted less than [YoungFor] ago
+}
+
+// YoungFor is the time that a new lease gets to collect the votes that it did not need for a quorum.
+const YoungFor = time.Second
 
 // Evaluator evaluates the states of a set's stores. Its methods take one state for each leaf.
 type Evaluator struct {
@@ -90,9 +100,30 @@ func tallyOf(s Store) tallied {
 
 // Spare returns how many more stores may fail before locks or values become unavailable, or -1 if
 // they are. locksOnly reports that only values are unavailable.
+//
+// The result is also at most the number of failures that each holder of the key survives. A store
+// without the holder's vote does not help it: a repair fails if other clients have raised that
+// store's counter, until a quorum of the holder's votes has been raised above it.
 func (e Evaluator) Spare(states []Store) (n int, locksOnly bool) {
 	n = spare(e.Set, states, Store.recovered)
+	checked := map[string]bool{}
+	for _, s := range states {
+		for _, v := range s.Votes {
+			if v.Young || checked[v.Owner] {
+				continue
+			}
+			checked[v.Owner] = true
+			// Votes that form no quorum are leftovers.
+			if held := spare(e.Set, states, func(s Store) bool { return s.Opaque || s.hasVoteOf(v.Owner) }); held >= 0 {
+				n = min(n, held)
+			}
+		}
+	}
 	return n, n < 0 && spare(e.Set, states, Store.votes) >= 0
+}
+
+func (s Store) hasVoteOf(owner string) bool {
+	return slices.ContainsFunc(s.Votes, func(v Vote) bool { return v.Owner == owner })
 }
 
 // votes reports whether the store would vote in the next acquisition. A store that cannot be

@@ -410,3 +410,29 @@ type renamed struct {
 }
 
 func (r renamed) Name() string { return r.name }
+
+func TestSpareCountsOnlyStoresWithTheHoldersVote(t *testing.T) {
+	for name, options := range map[string][]quorum.Option{"writer": nil, "reader": {quorum.Shared()}} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			l := b.locker()
+			expect := func(when, key string, want int) {
+				t.Helper()
+				if status, err := l.Inspect(t.Context(), key); err != nil || status.Spare != want {
+					t.Errorf("%s, %s: Inspect = %+v, %v; want Spare = %d", name, when, status, err, want)
+				}
+			}
+			b.spoil[0].Set(storetest.Always(storetest.Fail(nil)))
+			must(t, l, "k", options...)
+			time.Sleep(2 * time.Second)
+			b.spoil[0].Set()
+			expect("before the next renewal", "k", 0)
+			time.Sleep(5 * time.Second)
+			expect("after the renewal", "k", 1)
+			must(t, l, "young", options...)
+			if n := b.storesHolding("young"); n != 2 {
+				t.Fatalf("%s: a new lease has %d votes, want 2", name, n)
+			}
+			expect("before a new lease has all its votes", "young", 1)
+		})
+	}
+}

@@ -40,6 +40,24 @@ func WhyNoVote(s quorum.StoreStatus) string {
 // CanLock reports whether plain locks can be acquired.
 func CanLock(status *quorum.Status) bool { return status.Spare >= 0 || status.LocksOnly }
 
+// LacksVotes reports whether the key is held, and a store that can vote has no vote for a holder.
+func LacksVotes(status *quorum.Status) bool {
+	votes, voting := map[string]int{}, CountVoting(status)
+	for _, store := range status.Stores {
+		for _, h := range store.State.Holders {
+			if Votes(store) {
+				votes[h.Owner]++
+			}
+		}
+	}
+	for _, n := range votes {
+		if n < voting {
+			return status.Verdict == quorum.VerdictHeld
+		}
+	}
+	return false
+}
+
 // ValuesText explains why a voting store cannot serve values. It is empty if the store can.
 func ValuesText(s quorum.StoreStatus) string {
 	if s.ValuesErr == nil {
@@ -88,6 +106,8 @@ func SpareText(status *quorum.Status) string {
 		return "no locks are given: too few stores vote\n"
 	case status.Spare == 0 && slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool { return s.ValuesErr != nil }):
 		return "no other store may fail or be restarted now: that would stop --once jobs and could lose values\n"
+	case status.Spare == 0 && LacksVotes(status):
+		return fmt.Sprintf("no other store may fail or be restarted now: the holder of %q could lose the lock\n", status.Key)
 	case status.Spare == 0:
 		return "no other store may fail or be restarted now: that would stop all locking\n"
 	case status.Spare == 1:
