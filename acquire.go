@@ -24,11 +24,12 @@ import (
 
 // checkAndAcquire validates a request before contacting any store, then acquires the lock. err is
 // the result of applying the caller's options.
-func (b *backend) checkAndAcquire(ctx context.Context, key string, s *settings, err error) (*Lease, error) {
+func (l *Locker) checkAndAcquire(ctx context.Context, key string, s *settings, err error) (*Lease, error) {
+	b := l.backend()
 	if err == nil {
 		s = b.limitDefaultTTL(s)
 	}
-	if err == nil && s != &b.locker.defaults { // New has checked the defaults
+	if err == nil && s != &l.defaults { // New has checked the defaults
 		err = s.check(&b.backendConfig)
 	}
 	if err == nil {
@@ -44,14 +45,14 @@ func (b *backend) checkAndAcquire(ctx context.Context, key string, s *settings, 
 	if err != nil {
 		return nil, b.opError(op, key, err)
 	}
-	b.locker.reports.adviseKey(key)
-	return b.acquire(ctx, key, s)
+	l.reports.adviseKey(key)
+	return l.acquire(ctx, key, s)
 }
 
 // limitDefaultTTL caps the Locker's default TTL, which a membership change can make too long. A TTL
 // that the caller chose is left for check to reject.
 func (b *backend) limitDefaultTTL(s *settings) *settings {
-	if s.ttl > b.ttlLimit() && s.ttl == b.locker.callDefaults().ttl {
+	if s.ttl > b.ttlLimit() && (!s.ownTTL || s.ttl == b.locker.callDefaults().ttl) {
 		return s.limitTTL(b.ttlLimit())
 	}
 	return s
@@ -114,45 +115,67 @@ const (
 	// retryAllStores follows an attempt that may not wait, if this process has just released the lock
 	// and slow stores still report it as held.
 	retryAllStores
-	// retryMoved continues the acquisition on the set to which a membership change has moved.
+	// retryMoved follows an attempt that a membership change may have interrupted; see onCurrentSet.
 	retryMoved
 )
 
-// A waiter whose set is rejected reads the stage of a change every stagePause, up to maxStageReads
-// times, because the stores briefly serve no set while a change is being abandoned.
-const (
-	stagePause    = 100 * time.Millisecond
-	maxStageReads = 50
-)
+// A waiter that is rejected and cannot read the stage of a change tries again after stagePause.
+const stagePause = 500 * time.Millisecond
 
 // acquire acquires the lock, with a new lease for each retry.
-func (b *backend) acquire(ctx context.Context, key string, s *settings) (*Lease, error) {
+func (l *Locker) acquire(ctx context.Context, key string, s *settings) (lease *Lease, err error) {
 	begin, wait := s.clock.Now(), s.wait
-	p := &pendingAcquire{mayRepeat: wait == 0 || s.failOnOutage, stageReads: maxStageReads}
-	for {
-		lease, err := b.acquireOnce(ctx, key, s, p)
-		if p.retry == retryNone {
-			return lease, err
+	p := &pendingAcquire{mayRepeat: wait == 0 || s.failOnOutage}
+	attempt := func(b *backend) error {
+		for {
+			if p.retry != retryNone {
+				s = s.forRetry(p.retry, wait, s.clock.Now().Sub(begin))
+				p = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry == retryMoved, place: p.place}
+			}
+			s = s.limitTTL(b.ttlLimit())
+			switch lease, err = b.acquireOnce(ctx, key, s, p); p.retry {
+			case retryNone:
+				return nil
+			case retryMoved:
+				return p.interruption
+			case retryRecovered:
+				b.quarantine.EndNow(ctx)
+			}
 		}
-		next, reason := *s, p.retry
-		p = &pendingAcquire{mayRepeat: p.mayRepeat && reason == retryMoved, stageReads: p.stageReads, place: p.place}
-		switch {
-		case reason == retryRecovered:
-			b.quarantine.EndNow(ctx)
-		case reason == retryAllStores:
-			next.order = AllAtOnce
-		case b.locker.movedFrom(ctx, b):
-			b = b.locker.backend()
-		case next.wait == 0 || !sleep(ctx, stagePause):
-			p.stageReads = 0
-		default:
-			p.stageReads--
-		}
-		if next.leaseConfig = nil; wait > 0 {
-			next.wait = max(wait-s.clock.Now().Sub(begin), 0)
-		}
-		s = next.limitTTL(b.ttlLimit())
 	}
+	for {
+		failure := l.onCurrentSet(ctx, attempt)
+		if failure != nil && errors.Is(failure, errStageUnknown) && s.wait != 0 && !s.failOnOutage {
+			pause := stagePause
+			if wait > 0 {
+				pause = min(pause, wait-s.clock.Now().Sub(begin))
+			}
+			if sleep(ctx, pause) {
+				continue
+			}
+			failure = withEndCause(failure, ctx.Err())
+		}
+		if failure != nil {
+			err = failure
+			p.failed.reportFailure(err)
+		}
+		if err != nil && wait > 0 && s.wait == 0 { // the last attempt began when Wait had elapsed
+			err = withEndCause(err, context.DeadlineExceeded)
+		}
+		return lease, err
+	}
+}
+
+// forRetry returns the settings for the next lease of an acquisition. wait is its original limit.
+func (s *settings) forRetry(reason retry, wait, elapsed time.Duration) *settings {
+	next := *s
+	if next.leaseConfig = nil; wait > 0 {
+		next.wait = max(wait-elapsed, 0)
+	}
+	if reason == retryAllStores {
+		next.order = AllAtOnce
+	}
+	return &next
 }
 
 // sleep waits for d, and returns false if ctx is done first.
@@ -218,10 +241,13 @@ type pendingAcquire struct {
 	ended   error // the error of the context that ended the wait
 	hasSlot bool  // in Locker.acquireLimit
 
-	mayRepeat  bool  // retryRecovered and retryAllStores are allowed
-	stageReads uint8 // how often retryMoved is still allowed if the Locker has not moved
-	retry      retry
-	place      core.Place // in the stores' queues, for the next lease
+	mayRepeat bool // retryRecovered and retryAllStores are allowed
+	retry     retry
+	place     core.Place // in the stores' queues, for the next lease
+
+	// The following fields are set with retryMoved.
+	interruption error  // matches ErrNoQuorum or ErrMismatch
+	failed       *Lease // has not emitted EventFailed
 }
 
 // newLease creates a lease without contacting any store. A zero owner is replaced with a random
@@ -423,22 +449,36 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	l.leaveAcquireLimit()
 	failure := l.acquireError(now, n)
 	l.cause, l.pending.failure = failure, failure
-	switch p, b := l.pending, l.backend(); {
+	p := l.pending
+	mayRepeat := p.mayRepeat && n.End == core.EndDecided
+	switch {
 	case n.End == core.EndMoved:
-		p.retry, p.place = retryMoved, l.machine.Place()
-	case n.End != core.EndDecided:
-	case p.stageReads > 0 && l.locker.mayMoveFrom(b, failure):
-		p.retry, p.place = retryMoved, l.machine.Place()
-	case !p.mayRepeat:
-	case n.Failure == core.FailureNoQuorum && b.quarantineMayEnd(failure.Votes):
+		p.retry, p.interruption = retryMoved, l.opError(l.settings.op, ErrMismatch)
+	case mayRepeat && n.Failure == core.FailureNoQuorum && l.backend().quarantineMayEnd(failure.Votes):
 		p.retry = retryRecovered
-	case n.Failure == core.FailureHeld && l.locker.releases(l.Key()):
+	case mayRepeat && n.Failure == core.FailureHeld && l.locker.releases(l.Key()):
 		p.retry = retryAllStores
+	case n.End == core.EndDecided && l.route != nil && (n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch):
+		p.retry, p.interruption = retryMoved, failure
+	default:
+		l.emitFailure(now, failure)
 	}
-	if l.pending.retry == retryNone && !l.settings.trial {
-		l.emit(Event{Kind: EventFailed, Took: now.Sub(l.started), Err: l.cause})
+	if p.retry == retryMoved {
+		p.failed, p.place = l, l.machine.Place()
 	}
 	close(l.pending.decided)
+}
+
+// emitFailure reports the final failure of an acquisition. The caller holds the driver's lock.
+func (l *Lease) emitFailure(now clock.Instant, err error) {
+	if !l.settings.trial {
+		l.emit(Event{Kind: EventFailed, Took: now.Sub(l.started), Err: err})
+	}
+}
+
+// reportFailure is emitFailure for an acquisition that ended with retryMoved but was not repeated.
+func (l *Lease) reportFailure(err error) {
+	l.d.Do(func(now clock.Instant) { l.emitFailure(now, err) })
 }
 
 // releases reports whether a release of key may not have reached every store yet.

@@ -25,6 +25,23 @@ type backendConfig struct {
 	// The following fields are set only for the joint set of a membership change; see Between.
 	from, to membership.Side
 	ttlBound time.Duration // the longest TTL of a lease, which may be less than maxTTL
+	legacy   bool          // an earlier release began the change, so the fingerprint omits ttlBound
+}
+
+// fingerprint returns the fingerprint that clients with this configuration send.
+func (c backendConfig) fingerprint() Fingerprint {
+	if c.legacy {
+		return Fingerprint(c.set.shape.Fingerprint(c.maxTTL))
+	}
+	return Fingerprint(c.set.shape.JointFingerprint(c.maxTTL, c.ttlLimit()))
+}
+
+// withJoint returns the variant of a joint set's configuration that has the given fingerprint.
+func (c backendConfig) withJoint(fingerprint uint64) backendConfig {
+	if uint64(c.fingerprint()) != fingerprint {
+		c.legacy = !c.legacy
+	}
+	return c
 }
 
 // ttlLimit returns the longest TTL of a lease.
@@ -61,11 +78,12 @@ func newBackend(l *Locker, c backendConfig) *backend {
 	set, n := c.set, len(c.set.members)
 	set.maxTTL.Store(int64(c.maxTTL))
 	b := &backend{
-		backendConfig: c, locker: l, fingerprint: Fingerprint(set.shape.Fingerprint(c.maxTTL)),
+		backendConfig: c, locker: l, fingerprint: c.fingerprint(),
 		queues: set.queues(), health: make([]telemetry.Health, n),
 	}
 	if c.from.Set != nil {
 		b.change = membership.Sets(c.from, c.to, b.side())
+		b.catchUp.Change = &b.change
 	}
 	b.waiters = waiters.New(watchers(set, b.request("")))
 	b.leaseConfig = b.newLeaseConfig(&l.defaults)
@@ -80,7 +98,7 @@ func newBackend(l *Locker, c backendConfig) *backend {
 	b.connectValues()
 	b.quarantine = recovery.NewMonitor(b.recovery, b.values, b.refillConfig)
 	b.replicas.EndQuarantines = b.quarantine.EndNow
-	b.catchUp.Client = b.recovery
+	b.catchUp.Client, b.catchUp.IsRetired = b.recovery, b.isRetired
 	return b
 }
 
@@ -105,6 +123,25 @@ func (b *backend) writeQuorum(ctx context.Context) replica.Quorum {
 		return b.set.shape.IsQuorum
 	}
 	return membership.WriteQuorum(b.from, b.to, b.set.shape, b.recovery.ServedSets(ctx, b.recovery.Stores))
+}
+
+// isRetired reports whether a leaf records that a membership change has retired a set.
+func (b *backend) isRetired(ctx context.Context, leaf int, set uint64) bool {
+	found, _ := replica.IsRetired(ctx, replica.NewStore(b.servers[leaf], b.recovery.Request, 0), set)
+	return found
+}
+
+// changeStores returns the stores from which the stage of a change is read. b is its joint set.
+func (b *backend) changeStores() membership.Stores {
+	s := membership.Stores{Request: b.recovery.Request, Sets: b.change}
+	for _, m := range b.set.members {
+		s.Servers = append(s.Servers, storeAdapter{m})
+	}
+	other := b.backendConfig
+	if other.legacy = !other.legacy; other.fingerprint() != b.fingerprint {
+		s.OtherJoint = uint64(other.fingerprint())
+	}
+	return s
 }
 
 // refillConfig returns the driver configuration for recovering a member of the set or of a nested one.

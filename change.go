@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/fanout"
 	"github.com/quorumlock/quorum/internal/membership"
 	"github.com/quorumlock/quorum/internal/replica"
 )
@@ -83,68 +83,90 @@ type ChangeStore struct {
 // set before ChangeOpened. Before reusing or erasing the old stores, stop their clients or shut
 // the stores down, because those clients would treat an erased store as new.
 func Change(ctx context.Context, from, to *Locker, until ChangeStage) (*ChangeReport, error) {
-	var between *Locker
+	var joint backendConfig
 	err := checkContext(ctx)
 	if err == nil {
-		between, err = Between(from, to)
+		joint, err = betweenConfig(from, to)
+	}
+	if err == nil {
+		err = joint.checkChange()
+	}
+	if err == nil && until > ChangeDone {
+		err = fmt.Errorf("%w: unknown Change stage %q; use joining, joined, opened or done, or old to abandon the change", ErrInvalidOption, until)
 	}
 	if err != nil {
 		return nil, &OpError{Op: "change", reasons: []error{err}}
 	}
-	defer func() { _ = between.Close(ctx) }() // it holds no locks and owns no stores
-	joint := between.backend()
-	old, new := sides(from, to)
-	if err := joint.checkChange(ctx, old, until); err != nil {
+	old, _ := sides(from, to)
+	result, err := runChange(ctx, old, to, joint, until)
+	if err != nil {
 		return nil, &OpError{Op: "change", reasons: []error{err}}
 	}
-	config := membership.Config{
-		From: joint.from, To: joint.to, Joint: joint.side(), Until: core.ChangeStage(until), MaxTTL: joint.maxTTL,
-		CallLimit: new.queryLimit(), Replicas: joint.replicas, Clock: to.defaults.clock,
-		Transport: &transport{set: joint.set, report: to.reports.emitRecovery},
-	}
-	if until != ChangeNone && to.reports.Observed() {
-		var reported atomic.Uint32 // both runs below report the stage at which they meet
-		config.OnProgress = func(stage core.ChangeStage, left time.Duration) {
-			if reported.Swap(uint32(stage)) != uint32(stage) || left > 0 {
-				to.reports.emit(Event{Kind: EventChange, Stage: ChangeStage(stage), Left: left})
-			}
-		}
-	}
-	for config.Until = min(config.Until, core.ChangeJoining); ; config.Until = core.ChangeStage(until) {
-		result := membership.Run(ctx, config)
-		report, err := changeOutcome(ctx, result)
-		if result.CopyErr == nil && until != ChangeNone && report.Stage == ChangeJoining {
-			joint.initAdded(ctx, report)
-		}
-		if config.Until == core.ChangeStage(until) || !result.Finished || result.Conflict != nil {
-			return report, err
-		}
-	}
+	return changeOutcome(ctx, result)
 }
 
-// checkChange rejects a change that could never complete. b is the backend of the joint set, and
-// from is that of the old one.
-func (b *backend) checkChange(ctx context.Context, from *backend, until ChangeStage) error {
-	switch {
-	case b.from.Fingerprint == b.to.Fingerprint:
-		return fmt.Errorf("%w: the old and new sets have the same store names, so there is nothing to change; give each new server a unique name, or replace a failed server by reusing its name in the current list", ErrInvalidOption)
-	case until > ChangeDone:
-		return fmt.Errorf("%w: unknown Change stage %q; use joining, joined, opened or done, or old to abandon the change", ErrInvalidOption, until)
+// runChange advances the stores of the joint set c to a stage. It returns an error only if it rejects
+// the change.
+func runChange(ctx context.Context, old *backend, to *Locker, c backendConfig, until ChangeStage) (membership.Result, error) {
+	if stores := newBackend(to, c).changeStores(); stores.OtherJoint != 0 {
+		c = c.withJoint(stores.Read(ctx).Joint)
 	}
-	for _, m := range b.set.members {
+	between, err := newBetween(c, to, nil)
+	if err != nil {
+		return membership.Result{}, err
+	}
+	defer func() { _ = between.Close(ctx) }() // it holds no locks and owns no stores
+	joint := between.backend()
+	config := membership.Config{
+		From: joint.from, To: joint.to, Joint: joint.side(), Until: core.ChangeStage(until),
+		Stores: joint.changeStores(), Recovery: joint.recovery, Replicas: joint.replicas, Clock: to.defaults.clock,
+		Transport: &transport{set: joint.set, report: to.reports.emitRecovery},
+	}
+	config.Stores.Request.Limit = to.home.queryLimit()
+	if until >= ChangeJoining {
+		if config.Hung, err = joint.checkServers(ctx, old); err != nil {
+			return membership.Result{}, err
+		}
+	}
+	if until != ChangeNone && to.reports.Observed() {
+		config.OnProgress = func(stage core.ChangeStage, left time.Duration) {
+			to.reports.emit(Event{Kind: EventChange, Stage: ChangeStage(stage), Left: left})
+		}
+	}
+	result := membership.Run(ctx, config)
+	if result.Conflict != nil && until >= ChangeJoining { // a store may still serve a set of an earlier change
+		old.catchUp.Run(ctx)
+		joint.catchUp.Run(ctx)
+		result = membership.Run(ctx, config)
+	}
+	return result, nil
+}
+
+// checkChange rejects the joint set of a change that could never complete.
+func (c *backendConfig) checkChange() error {
+	if c.from.Fingerprint == c.to.Fingerprint {
+		return fmt.Errorf("%w: the old and new sets have the same store names, so there is nothing to change; give each new server a unique name, or replace a failed server by reusing its name in the current list", ErrInvalidOption)
+	}
+	for _, m := range c.set.members {
 		if !implements[Membership](m) || !implements[HighWater](m) {
 			return fmt.Errorf("%w: store %q does not support membership changes", ErrUnsupported, m.Name())
 		}
 	}
-	if until < ChangeJoining {
-		return nil
-	}
-	request := from.request("twins") // a server in use rejects other sets, regardless of its name
+	return nil
+}
+
+// checkServers rejects a joint set in which two members are the same server, and returns the members
+// that timed out. old is the backend of the old set.
+func (b *backend) checkServers(ctx context.Context, old *backend) (hung core.Set, _ error) {
+	request := old.request("twins") // a server in use rejects other sets, regardless of its name
 	var servers []string
-	for _, r := range fanOut(ctx, request.Limit, b.set.members, func(ctx context.Context, s Store) (State, error) { return inspectStore(ctx, s, request) }) {
+	for i, r := range fanOut(ctx, request.Limit, b.set.members, func(ctx context.Context, s Store) (State, error) { return inspectStore(ctx, s, request) }) {
 		servers = append(servers, r.Value.Server)
+		if timeout := (*fanout.TimeoutError)(nil); errors.As(r.Err, &timeout) {
+			hung = hung.With(i)
+		}
 	}
-	return invalidOption(membership.CheckServers(b.to.Set, b.set.shape, servers))
+	return hung, invalidOption(membership.CheckServers(b.to.Set, b.set.shape, servers))
 }
 
 // changeOutcome converts the result of a run to the results of Change.
@@ -165,8 +187,8 @@ func changeOutcome(ctx context.Context, r membership.Result) (*ChangeReport, err
 	}
 	var reasons []error
 	switch {
-	case r.CopyErr != nil:
-		return report, copyError(ctx, r.CopyErr)
+	case r.WorkErr != nil:
+		return report, workError(ctx, r.WorkErr)
 	case r.Conflict != nil:
 		reasons = append(reasons, ErrMismatch, r.Conflict)
 	case !r.Finished:
@@ -182,69 +204,13 @@ func changeOutcome(ctx context.Context, r membership.Result) (*ChangeReport, err
 	return report, &OpError{Op: "change", Votes: unreachable, reasons: reasons}
 }
 
-// copyError is the error of a change that could not copy the values.
-func copyError(ctx context.Context, err error) error {
-	sentinel := ErrNoQuorum
+// workError is the error of a change that could not copy the values or record its end.
+func workError(ctx context.Context, err error) error {
+	e := &OpError{Op: "change", reasons: []error{ErrNoQuorum, err}}
 	if errors.Is(err, replica.ErrNoDestination) {
-		sentinel = ErrUnsupported
-	} else if ctx.Err() != nil {
-		err = ctx.Err()
+		e.reasons[0] = ErrUnsupported
+	} else if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+		e.reasons = append(e.reasons, ctx.Err())
 	}
-	err = fmt.Errorf("the new set was not opened because copying the lock values failed (repeat this step): %w", err)
-	return &OpError{Op: "change", reasons: []error{sentinel, err}}
-}
-
-// initAdded lets the added stores vote immediately, so that Between clients need not wait for
-// MaxTTL. Any vote that such a store has lost belongs to a Between client, whose lock the old
-// stores still protect, and expires before the new set is opened. If initAdded fails, the stores
-// vote after MaxTTL.
-func (b *backend) initAdded(ctx context.Context, report *ChangeReport) {
-	var added []string
-	for _, s := range report.Stores {
-		if !s.Old && s.Stage == ChangeJoined {
-			added = append(added, s.Name)
-		}
-	}
-	if len(added) > 0 {
-		_ = b.initialize(ctx, added)
-	}
-}
-
-// Between returns the Locker that clients use during a membership change; see [Change]. Its locks
-// need a quorum of both sets (see [Joint]), so they exclude the clients of either. from and to are
-// Lockers configured for the two sets, identically on all clients. Between shares their stores,
-// and the caller remains responsible for closing both.
-//
-// It uses the settings of to with options applied, with two exceptions. MaxTTL is the longer of
-// the two, because a store may have lost a vote of either set. TTL is capped at the shorter
-// MaxTTL, because stores do not know the MaxTTL of the sets they serve, and a client with the
-// shorter one would truncate a longer vote.
-func Between(from, to *Locker, options ...Option) (*Locker, error) {
-	if from == nil || to == nil {
-		return nil, fmt.Errorf("%w: Between requires two non-nil Lockers", ErrInvalidOption)
-	}
-	c, err := jointConfig(sides(from, to))
-	if err != nil {
-		return nil, err
-	}
-	s := *to.defaults.limitTTL(c.ttlBound)
-	s.maxTTL = c.maxTTL
-	if s, err = s.with(options, false); err != nil {
-		return nil, err
-	}
-	if s.maxTTL != c.maxTTL {
-		return nil, fmt.Errorf("%w: MaxTTL passed to Between must equal the longer MaxTTL of the two sets", ErrInvalidOption)
-	}
-	return newLocker(c, s)
-}
-
-// jointConfig returns the configuration of the clients that are between two sets; see [Between].
-func jointConfig(from, to *backend) (backendConfig, error) {
-	if from == nil || to == nil {
-		return backendConfig{}, fmt.Errorf("%w: Joint requires two non-nil sets", ErrInvalidOption)
-	}
-	set, err := Joint(from.set, to.set)
-	return backendConfig{
-		set: set, maxTTL: max(from.maxTTL, to.maxTTL), ttlBound: min(from.maxTTL, to.maxTTL), from: from.side(), to: to.side(),
-	}, err
+	return e
 }

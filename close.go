@@ -172,7 +172,7 @@ func (l *Lease) leftoverError() error {
 	switch acknowledged, _, done := l.machine.Quorum().ReleaseState(); {
 	case done && l.machine.Quorum().Unreleased() == 0:
 		return nil
-	case l.backend().set.shape.Rule.Met(acknowledged):
+	case l.isReleasedBy(acknowledged):
 		return l.votesError("close", errPartialRelease)
 	}
 	e := l.votesError("close", ErrNoQuorum)

@@ -104,7 +104,7 @@ const watchInterval = time.Second
 // The error matches [ErrNotHeld] if there is no leader, [ErrNoQuorum] if too few stores responded
 // or they disagree, as during a handover, and [ErrMismatch] on a configuration mismatch.
 func (l *Locker) Leader(ctx context.Context, key string) (string, error) {
-	label, err := l.backend().leaderLabel(ctx, key)
+	label, err := l.leaderLabel(ctx, key)
 	return display.LabelText(label), err
 }
 
@@ -132,8 +132,7 @@ func (l *Locker) watchHolder(ctx context.Context, key string, changed func(label
 	defer tick.Stop()
 	last, known := "", false
 	for {
-		b := l.backend()
-		label, err := b.leaderLabel(ctx, key)
+		label, err := l.leaderLabel(ctx, key)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -149,12 +148,20 @@ func (l *Locker) watchHolder(ctx context.Context, key string, changed func(label
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.leases.Closing:
-			return b.opError("watch", key, ErrClosed)
+			return l.backend().opError("watch", key, ErrClosed)
 		}
 	}
 }
 
 // leaderLabel returns the label of the writer that holds key. Errors are those of Leader.
+func (l *Locker) leaderLabel(ctx context.Context, key string) (label string, err error) {
+	err = l.onCurrentSet(ctx, func(b *backend) (err error) {
+		label, err = b.leaderLabel(ctx, key)
+		return err
+	})
+	return label, err
+}
+
 func (b *backend) leaderLabel(ctx context.Context, key string) (string, error) {
 	err := b.require(ctx)
 	if err == nil {

@@ -92,7 +92,7 @@ func (e *RefusedError) Error() string {
 	case e.Outcome == OutcomeContended && e.Label != "":
 		return fmt.Sprintf("held by %s, expires within %v", e.Label, display.Remaining(e.Left))
 	case e.Outcome == OutcomeContended:
-		return "other clients are ahead in the wait queue" // without a holder's label, the cause is earlier waiters
+		return "other clients are ahead in the wait queue or were granted a later token" // the two causes without a holder
 	case e.Outcome == OutcomeQuarantined && e.Left <= 0:
 		return "quarantined after possible data loss until enough other stores respond"
 	case e.Outcome == OutcomeQuarantined:

@@ -2,28 +2,26 @@ package quorum
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
-	"slices"
-	"sync/atomic"
-	"time"
+	"fmt"
 
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/membership"
-	"github.com/quorumlock/quorum/internal/recovery"
 )
 
 // DuringChange returns a Locker that follows a membership change from one set of stores to another,
 // and back if the change is abandoned. It can be called before, during or after the change. Held
-// leases move to the new stores with their tokens unchanged, and waiters keep waiting. A lease
-// that cannot move expires. from and to are as for [Between].
+// leases move to the new stores with their tokens unchanged, waiters keep waiting, and other calls
+// continue on the set that the stores serve. A lease that cannot move expires. from and to are as
+// for [Between].
 //
 // The result is from before [ChangeJoining], to from ChangeOpened on, and otherwise a Locker
 // created by Between, which is also used if the stage cannot be determined. from follows the change
 // in every case, so a running program can pass the Locker that it is already using and continue to
-// use it. If from has followed an earlier change to its end, the new set of that change is the old
-// set of this one. While from is halfway through a different change, it keeps following that one.
+// use it.
+//
+// If from has followed an earlier change to its end, the new set of that change is the old set of
+// this one. If that change is still in progress, from keeps following it, and the error matches
+// [ErrMismatch], or [ErrNoQuorum] if its stage cannot be read. Repeat the call once it is opened or
+// abandoned.
 //
 // Until the change is done, a following Locker queries its stores about once a second. Keep from
 // and to open for as long as it is in use, because it shares their stores; closing to before the
@@ -33,263 +31,160 @@ import (
 // If the two sets are equal, as they are once the new list has replaced the old one, no change is
 // in progress and the result is from.
 func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
-	old, new := sides(from, to)
-	if old != nil && new != nil && old.fingerprint == new.fingerprint {
-		return from, nil // other clients use these servers, even if the new list reuses a name
+	if err := requireContext(ctx); err != nil {
+		return nil, &OpError{Op: "change", reasons: []error{err}}
 	}
-	between, err := Between(from, to)
-	if err != nil {
-		return nil, err
+	if from.backend() == nil || to.backend() == nil {
+		return Between(from, to) // which explains the error
 	}
-	report, err := Change(ctx, from, to, ChangeNone)
-	for range 2 { // connecting may use up most of the first timeout
-		if report == nil || !report.mayBeFurther() {
-			break
+	for { // repeated only if from moves during the call
+		var last core.Location // of the change that from is already following
+		previous := from.change.Load()
+		if previous != nil {
+			last = readUntilSettled(ctx, func() core.Location { return previous.Refresh(ctx) })
 		}
-		report, err = Change(ctx, from, to, ChangeNone)
+		moves := from.moves.Load()
+		old, new := sides(from, to)
+		if old.fingerprint == new.fingerprint {
+			return from, nil // other clients use these servers, even if the new list reuses a name
+		}
+		p, err := planChange(from, to, old, new)
+		if err != nil {
+			return nil, err
+		}
+		if previous.continuesAs(p, last) {
+			p.joint = previous.route.Load().joint.backendConfig
+			return p.lockerAt(ctx, last)
+		}
+		if !previous.mayEnd(last) {
+			return nil, changeInProgressError(last)
+		}
+		at := p.read(ctx)
+		if from.follow(ctx, p, at, moves) {
+			return p.lockerAt(ctx, at)
+		}
+		if from.moves.Load() == moves {
+			return nil, changeInProgressError(last) // from stopped following it halfway
+		}
 	}
-	stage := ChangeNone
-	if report != nil {
-		stage = report.Stage
-	} else if ctx.Err() == nil {
-		return nil, err // the stores cannot change their set
-	}
-	result := [...]*Locker{between, from, between, between, to, to}[stage]
-	configs := [...]backendConfig{old.backendConfig, between.home.backendConfig, new.backendConfig}
-	from.follow(ctx, from, to, configs, stage)
-	if result != from {
-		result.follow(ctx, from, to, configs, stage)
-	}
-	return result, nil
-}
-
-// mayBeFurther reports whether unresponsive stores may hide that the change has started.
-func (r *ChangeReport) mayBeFurther() bool {
-	silent := slices.ContainsFunc(r.Stores, func(s ChangeStore) bool { return s.Err != nil })
-	begun := slices.ContainsFunc(r.Stores, func(s ChangeStore) bool { return s.Stage >= ChangeJoining })
-	return silent && (r.Stage == ChangeNone || r.Stage == ChangeOld && begun)
 }
 
 // sides returns the old and the new set of the change that two Lockers describe, regardless of how
 // far they have followed it. A result is nil if its Locker was not created by [New].
 func sides(from, to *Locker) (old, new *backend) {
-	if old = from.backend(); old == nil || to.backend() == nil {
-		return old, to.backend()
+	current := from.backend()
+	if current == nil || to.backend() == nil {
+		return current, to.backend()
 	}
-	c := from.change.Load()
-	switch new = to.home; {
-	case c == nil || old == from.home && old.fingerprint == new.fingerprint:
-	case old != c.backends[core.PositionNew] || old.fingerprint == new.fingerprint:
-		old = c.backends[core.PositionOld]
+	c, new := from.change.Load(), to.home
+	if c == nil {
+		return current, new
 	}
-	return old, new
+	r := c.route.Load()
+	if current == r.new && (current.fingerprint != new.fingerprint || current == from.home) {
+		return current, new // the change that from has followed is over, or from was created for its new set
+	}
+	return r.old, new
 }
 
-// followedChange is the state of a Locker that follows a membership change. It implements
-// [membership.Client].
-type followedChange struct {
-	*membership.Follower
-	locker   *Locker
-	from, to *Locker     // the owners of the stores
-	backends [4]*backend // by position
-	position atomic.Uint32
-	used     atomic.Bool // the Locker has had a lease, so an operator needs its marker
-	marker   Owner
+// changePlan describes the three sets of a membership change.
+type changePlan struct {
+	from, to        *Locker // the owners of the stores
+	old, joint, new backendConfig
 }
 
-// follow makes l follow the change whose old, joint and new set are in configs.
-func (l *Locker) follow(ctx context.Context, from, to *Locker, configs [3]backendConfig, stage ChangeStage) {
-	l.changeMu.Lock()
-	defer l.changeMu.Unlock()
-	if previous := l.change.Load(); previous != nil {
-		same := previous.from == from && previous.to == to && previous.backends[core.PositionOld].set == configs[0].set
-		if same || previous.isHalfway() {
-			previous.Refresh(ctx)
+// planChange returns the plan for two sets, or an error if their stores cannot change their set.
+func planChange(from, to *Locker, old, new *backend) (*changePlan, error) {
+	joint, err := jointConfig(old, new)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := betweenSettings(joint, to, nil); err != nil {
+		return nil, err
+	}
+	if err := joint.checkChange(); err != nil {
+		return nil, &OpError{Op: "change", reasons: []error{err}}
+	}
+	return &changePlan{from: from, to: to, old: old.backendConfig, joint: joint, new: new.backendConfig}, nil
+}
+
+// read reads the stage, and adopts the fingerprint that the stores use for the joint set.
+func (p *changePlan) read(ctx context.Context) core.Location {
+	stores := newBackend(p.to, p.joint).changeStores()
+	return readUntilSettled(ctx, func() core.Location {
+		r := stores.Read(ctx)
+		p.joint = p.joint.withJoint(r.Joint)
+		return r.Location
+	})
+}
+
+// readUntilSettled repeats a reading while unresponsive stores may hide the stage. A client that
+// chose an earlier set only because connecting used up the first timeout would be rejected.
+func readUntilSettled(ctx context.Context, read func() core.Location) core.Location {
+	const attempts = 3
+	at := read()
+	for n := 1; n < attempts && !at.Settled && ctx.Err() == nil; n++ {
+		at = read()
+	}
+	return at
+}
+
+// lockerAt returns the result of DuringChange for a location.
+func (p *changePlan) lockerAt(ctx context.Context, at core.Location) (*Locker, error) {
+	switch served := at.Status == core.StatusServed; {
+	case served && at.Position == core.PositionOld:
+		return p.from, nil
+	case served && at.Position == core.PositionNew:
+		if c := p.to.change.Load(); c == nil || !c.Active() {
+			p.to.follow(ctx, p, at, p.to.moves.Load()) // for its marker, and for leases that it resumes
 		}
-		if same || previous.isHalfway() {
-			return
-		}
-		previous.Close()
-		previous.Finish(ctx)
+		return p.to, nil
 	}
-	if l.isClosed() {
-		return
+	between, err := newBetween(p.joint, p.to, nil)
+	if err == nil {
+		between.follow(ctx, p, at, 0)
 	}
-	c := &followedChange{locker: l, from: from, to: to}
-	_, _ = rand.Read(c.marker.ID[:]) // it never returns an error
-	at, current := core.PositionNew, l.backend()
-	for i, p := range []core.Position{core.PositionOld, core.PositionJoint, core.PositionNew} {
-		if configs[i].set.shape.Fingerprint(configs[i].maxTTL) == uint64(current.fingerprint) {
-			c.backends[p], at = current, p
-		} else {
-			c.backends[p] = newBackend(l, configs[i])
-		}
-	}
-	joint := c.backends[core.PositionJoint]
-	c.backends[core.PositionBridge] = joint
-	at = [...]core.Position{at, core.PositionOld, core.PositionBridge, core.PositionJoint, core.PositionNew, core.PositionNew}[stage]
-	c.Follower = membership.NewFollower(c, joint.change, at, min(joint.ttlLimit()/4, time.Second))
-	c.position.Store(uint32(at))
-	l.change.Store(c)
-	c.MoveTo(at)
-	if !slices.Contains(c.backends[:], current) {
-		current.close(ctx)
-	}
-	if stage == ChangeDone {
-		c.Close()
-		c.Finish(ctx)
-	}
-	c.Start()
+	return between, err
 }
 
-func (c *followedChange) isHalfway() bool {
-	return c.Active() && c.locker.backend() == c.backends[core.PositionJoint]
-}
-
-// ServedSets implements [membership.Client].
-func (c *followedChange) ServedSets(ctx context.Context, stores core.Set) []core.Member {
-	joint := c.backends[core.PositionJoint].recovery
-	var selected []recovery.Store
-	for i, s := range joint.Stores {
-		if stores.Has(i) {
-			selected = append(selected, s)
-		}
+// continuesAs reports whether c, which may be nil, is the change p and need not be replaced. last is
+// its latest reading. Before the change has begun, other Lockers for the same sets replace it,
+// because they may have corrected addresses.
+func (c *followedChange) continuesAs(p *changePlan, last core.Location) bool {
+	if c == nil {
+		return false
 	}
-	return joint.ServedSets(ctx, selected)
-}
-
-// MoveTo implements [membership.Client]. A lease that is created concurrently is either in the
-// list or sees the new position. Leases are woken on workers, because their events may run an
-// observer that calls the Locker.
-func (c *followedChange) MoveTo(p core.Position) {
-	c.position.Store(uint32(p))
-	c.locker.current.Store(c.backends[p])
-	for _, lease := range c.locker.leases.All() {
-		lease.d.WakeLater()
+	r := c.route.Load()
+	sameSets := r.old.fingerprint == p.old.fingerprint() && r.new.fingerprint == p.new.fingerprint()
+	switch {
+	case !sameSets:
+		return false
+	case r.target() == core.PositionOld:
+		return c.Active() && c.from == p.from && c.to == p.to
 	}
+	return c.Active() || last.Done
 }
 
-// markerLife is how long a marker outlasts its last refresh, if MaxTTL allows it.
-const markerLife = 10 * time.Second
-
-// Announce implements [membership.Client].
-func (c *followedChange) Announce(ctx context.Context) {
-	if !c.used.Load() {
-		return
+// mayEnd reports whether the Locker may stop following c, which may be nil. last is its latest
+// reading. While the change may be in progress, it is not known which of its sets precedes the next.
+func (c *followedChange) mayEnd(last core.Location) bool {
+	if c == nil {
+		return true
 	}
-	text := core.MarkerMoved
-	if slices.ContainsFunc(c.locker.leases.All(), (*Lease).dependsOnOldSet) {
-		text = core.MarkerMoving
-	}
-	b := c.locker.backend()
-	c.marker.Attempt++ // a later attempt replaces the label
-	r := b.request(core.MarkerPrefix + c.marker.Digest())
-	r.Owner, r.Label, r.TTL = c.marker, c.locker.label(text), min(max(markerLife, b.set.Limits().MinTTL), b.ttlLimit())
-	fanOut(ctx, r.Limit, b.set.leaves, func(ctx context.Context, s Store) (Grant, error) { return s.Acquire(ctx, r) })
-}
-
-// Detached implements [membership.Client].
-func (c *followedChange) Detached(p core.Position) bool {
-	old, new := c.from.isClosed(), c.to.isClosed()
-	return old && new || new && p == core.PositionOld || old && p == core.PositionNew
-}
-
-// Finish implements [membership.Client].
-func (c *followedChange) Finish(ctx context.Context) {
-	for _, b := range slices.Compact(slices.Clone(c.backends[:])) {
-		if b != c.locker.backend() {
-			b.close(ctx)
-		}
-	}
-}
-
-// stopFollowing ends the Locker's part in a change. The caller has closed l.leases.
-func (l *Locker) stopFollowing() *followedChange {
-	l.changeMu.Lock()
-	defer l.changeMu.Unlock()
-	c := l.change.Load()
-	if c != nil {
-		c.Close()
-	}
-	return c
-}
-
-// mayMoveFrom reports whether an operation on b may have failed because of a membership change
-// that the Locker follows.
-func (l *Locker) mayMoveFrom(b *backend, err error) bool {
-	c := l.change.Load()
-	if op := (*OpError)(nil); c != nil && errors.As(err, &op) && (errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrMismatch)) {
-		return b != l.backend() || c.Active() && hasMismatch(op.Votes)
+	switch c.route.Load().target() {
+	case core.PositionNew:
+		return true
+	case core.PositionOld:
+		return last.Settled || !c.Active() || c.to.isClosed()
 	}
 	return false
 }
 
-func hasMismatch(votes []Vote) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Outcome == OutcomeMismatch || hasMismatch(v.Votes) })
-}
-
-// movedFrom reports whether a following Locker has left b, after reading the stage if necessary.
-func (l *Locker) movedFrom(ctx context.Context, b *backend) bool {
-	if b == l.backend() {
-		l.change.Load().Refresh(ctx)
+// changeInProgressError is the error for a Locker that cannot leave the change that it follows.
+func changeInProgressError(last core.Location) error {
+	if last.Status == core.StatusUnknown {
+		return &OpError{Op: "change", reasons: []error{ErrNoQuorum, errStageUnknown}}
 	}
-	return b != l.backend()
-}
-
-// backendOf returns the backend with the given fingerprint if the Locker follows a change that
-// involves it, and otherwise the current one.
-func (l *Locker) backendOf(set Fingerprint) *backend {
-	if c := l.change.Load(); c != nil && c.Active() {
-		if i := slices.IndexFunc(c.backends[:], func(b *backend) bool { return b.fingerprint == set }); i >= 0 {
-			return c.backends[i]
-		}
-	}
-	return l.backend()
-}
-
-// follow passes the Locker's position to the lease and makes the moves that are due. It runs after
-// every event, under the driver's lock. A lease that is not on a set of the Locker's latest change
-// stays with its previous one.
-func (l *Lease) follow(now clock.Instant) {
-	c := l.locker.change.Load()
-	if c == nil {
-		return
-	}
-	if at := slices.Index(c.backends[:], l.backend()); at >= 0 && l.change != c {
-		l.change = c
-		l.machine.Follow(core.Position(at).ForAcquisition())
-		c.used.Store(true)
-	}
-	if l.change == nil {
-		return
-	}
-	l.machine.Retarget(now, core.Position(l.change.position.Load()))
-	for position, due := l.machine.NextMove(); due; position, due = l.machine.NextMove() {
-		from, to := l.backend(), l.change.backends[position]
-		if l.listening {
-			l.listening = false
-			from.waiters.Unlisten((*leaseWaiter)(l))
-		}
-		l.current.Store(to)
-		l.d.Reconfigure(to.driverConfig)
-		l.machine.Move(now, core.Move{
-			To: position, Config: to.leaseConfigFor(l.settings.limitTTL(to.ttlLimit())),
-			Ranking: to.set.shape.Ranking(l.Key()), Sources: membership.Sources(from.set.shape, to.set.shape),
-		})
-		l.d.Learn(now)
-	}
-}
-
-func (l *Lease) dependsOnOldSet() bool {
-	l.d.Lock()
-	defer l.d.Unlock()
-	return l.machine.DependsOnOldSet()
-}
-
-// fingerprint returns the set on which the lease is valid. The caller holds the driver's lock.
-func (l *Lease) fingerprint() Fingerprint {
-	if l.change != nil && l.machine.DependsOnOldSet() {
-		return l.change.backends[core.PositionOld].fingerprint
-	}
-	return l.backend().fingerprint
+	return &OpError{Op: "change", reasons: []error{fmt.Errorf(
+		"%w: the Locker is following a change to a different set; complete or abandon that change, then call DuringChange again", ErrMismatch)}}
 }

@@ -49,7 +49,7 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Optio
 	wait, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(g.ctx, stop)() // ends immediately
-	err := b.acquireInOrder(wait, g, sorted, options)
+	err := l.acquireInOrder(wait, g, sorted, options)
 	if lost := g.Err(); lost != nil && len(g.leases) > 0 {
 		err = lost
 	}
@@ -61,17 +61,17 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Optio
 }
 
 // acquireInOrder acquires the locks on sorted keys and adds them to g in order.
-func (b *backend) acquireInOrder(ctx context.Context, g *Group, keys []string, options []Option) error {
-	s, err := b.locker.with(options)
+func (l *Locker) acquireInOrder(ctx context.Context, g *Group, keys []string, options []Option) error {
+	s, err := l.with(options)
 	if err != nil {
-		return b.opError(s.op, keys[0], err)
+		return l.backend().opError(s.op, keys[0], err)
 	}
 	try := s
 	try.wait, try.trial = 0, true
-	try.leaseConfig = b.newLeaseConfig(&try)
+	try.leaseConfig = l.backend().newLeaseConfig(&try)
 	acquireWith := func(s *settings) func(context.Context, string) (*Lease, error) {
 		return func(ctx context.Context, key string) (*Lease, error) {
-			lease, err := b.checkAndAcquire(ctx, key, s, nil)
+			lease, err := l.checkAndAcquire(ctx, key, s, nil)
 			if err == nil {
 				lease.expectHeartbeat(0) // until the caller has all leases
 			}

@@ -29,3 +29,24 @@ func (c *CombinedStore) isOutage(errOf func(leaf int) error) bool {
 		return err == nil || errors.Is(err, fanout.ErrPending)
 	})
 }
+
+// withEndCause adds the reason why a wait ended to err.
+func withEndCause(err, why error) error {
+	if errors.Is(err, why) {
+		return err
+	}
+	return withReasons(err, func(e *OpError) { e.reasons = append(e.reasons, why) })
+}
+
+// withReasons returns a copy of an [*OpError] to which edit has been applied, and any other error
+// unchanged.
+func withReasons(err error, edit func(*OpError)) error {
+	e, ok := err.(*OpError)
+	if !ok {
+		return err
+	}
+	edited := *e
+	edited.reasons = slices.Clone(e.reasons)
+	edit(&edited)
+	return &edited
+}

@@ -11,7 +11,6 @@ import (
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/handover"
 )
 
 // Lease is a held lock. It is renewed in the background until it is released or lost, at which
@@ -26,7 +25,7 @@ type Lease struct {
 	ownDriver driver.Driver           // d points here, except after Promote, which reuses the reader's driver
 	machine   *core.Lease             // the protocol's state
 
-	change   *followedChange // nil unless the lease follows a membership change
+	route    *route          // nil unless the lease follows a membership change
 	pending  *pendingAcquire // nil once Acquire has returned
 	token    int64
 	started  clock.Instant // when Acquire was called; once held, when the lock was taken
@@ -161,20 +160,27 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if l.isZero() {
 		return l.opError("extend", errNoLease)
 	}
-	err := l.locker.defaults.checkTTL(ttl, &l.backend().backendConfig)
-	if err == nil {
-		err = checkContext(ctx)
+	if err := checkContext(ctx); err != nil {
+		return l.opError("extend", cmp.Or(l.checkTTL(ttl), err))
 	}
-	if err != nil {
-		return l.opError("extend", err)
-	}
+	return l.onCurrentSet(ctx, func() error { return l.extendOnce(ctx, ttl) })
+}
+
+func (l *Lease) checkTTL(ttl time.Duration) error {
+	return l.locker.defaults.checkTTL(ttl, &l.backend().backendConfig)
+}
+
+func (l *Lease) extendOnce(ctx context.Context, ttl time.Duration) error {
 	answer := make(chan error, 1)
 	l.d.Do(func(now clock.Instant) {
-		if l.cause != nil {
+		switch err := l.checkTTL(ttl); { // under the lock, because a move can lower the limit
+		case err != nil:
+			answer <- l.opError("extend", err)
+		case l.cause != nil:
 			answer <- l.cause
-			return
+		default:
+			l.machine.Extend(now, l.addRequest(pendingRequest{answer: answer}), ttl)
 		}
-		l.machine.Extend(now, l.addRequest(pendingRequest{answer: answer}), ttl)
 	})
 	select {
 	case err := <-answer:
@@ -212,6 +218,10 @@ func (l *Lease) Release(ctx context.Context) error {
 	if err := requireContext(ctx); err != nil {
 		return l.opError("release", err)
 	}
+	return l.locker.onCurrentSet(context.Background(), func(*backend) error { return l.releaseOnce(ctx) })
+}
+
+func (l *Lease) releaseOnce(ctx context.Context) error {
 	r, first := l.beginRelease(ctx)
 	if !first {
 		<-r.done // bounded by the call timeouts
@@ -455,6 +465,10 @@ func (l *Lease) changeMode(ctx context.Context, op string, successor *Lease) err
 	if err := checkContext(ctx); err != nil {
 		return l.opError(op, err)
 	}
+	return l.onCurrentSet(ctx, func() error { return l.changeModeOnce(ctx, op, successor) })
+}
+
+func (l *Lease) changeModeOnce(ctx context.Context, op string, successor *Lease) error {
 	answer := make(chan error, 1)
 	var serial uint32
 	l.d.Do(func(now clock.Instant) {
@@ -491,110 +505,6 @@ func (l *Lease) changeMode(ctx context.Context, op string, successor *Lease) err
 		err = l.opError(op, ctx.Err())
 	}
 	return l.withOp(op, err)
-}
-
-// Marshal ends the lease in this process without notifying the stores, and returns the data that
-// another process needs to continue it with [Locker.Resume]. Until then, the lock stays held for
-// at most its TTL. A later Release of this lease is a no-op.
-//
-// The result is a single line of text. Treat it as a secret, because anyone who has it can release
-// the lock. If the stores are local to this process, Marshal returns [ErrUnsupported] and the
-// lease stays held.
-func (l *Lease) Marshal() ([]byte, error) {
-	if l.isZero() {
-		return nil, l.opError("marshal", errNoLease)
-	}
-	if l.backend().set.Limits().Reach <= ReachProcess {
-		return nil, l.opError("marshal", fmt.Errorf("%w: the stores are local to this process", ErrUnsupported))
-	}
-	var h handover.Lease
-	var err error
-	l.d.Wake() // detect expiry first
-	l.d.Do(func(now clock.Instant) {
-		switch {
-		case l.cause != nil:
-			err = l.cause
-			return
-		case l.release != nil:
-			err = ErrReleased
-			return
-		case l.machine.ChangingMode():
-			err = l.opError("marshal", fmt.Errorf("%w: a promotion or demotion is in progress", ErrUnsupported))
-			return
-		}
-		q := l.machine.Quorum()
-		h = handover.Lease{
-			Key: l.Key(), Owner: l.owner().Hex(), Attempt: q.Attempt(), Token: q.Token(),
-			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()),
-		}
-		if h.Token > l.token {
-			h.Given = l.token
-		}
-		l.machine.Detach(now)
-		l.cause = ErrReleased
-		l.emit(Event{Kind: EventHandedOver, Took: now.Sub(l.started)})
-		l.answerRelease(nil)
-	})
-	if err != nil {
-		return nil, err
-	}
-	l.end(ErrReleased)
-	return handover.Encode(h)
-}
-
-// Resume continues a lease from [Lease.Marshal], in this or another process, with the same token
-// and mode. It succeeds only if a quorum confirms that the owner still holds the lock.
-//
-// It returns [ErrNotHeld] if too many stores deny that, and [ErrNoQuorum] if too few respond, in
-// which case it can be retried until the TTL expires. It accepts the options of Acquire, except
-// that TTL and Shared come from the lease. The original lease's MinHold is dropped.
-//
-// Pass the data to only one process. If two resume it, both hold the lock.
-func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
-	b := l.backend()
-	s, err := l.with(options)
-	s.op, s.minHold = "resume", 0
-	if err != nil {
-		return nil, b.opError(s.op, "", err)
-	}
-	h, id, err := handover.Decode(data)
-	if err != nil {
-		err = fmt.Errorf("%w: invalid marshaled lease: %v", ErrInvalidOption, err)
-	} else {
-		s.mode, s.ttl, b = Mode(h.Mode), h.TTL, l.backendOf(Fingerprint(h.Set))
-		err = b.checkResume(ctx, h, &s)
-	}
-	if err != nil {
-		return nil, b.opError(s.op, h.Key, err)
-	}
-	lease, err := b.newLease(ctx, h.Key, &s, Owner{ID: OwnerID(id)}, &pendingAcquire{})
-	if err != nil {
-		return nil, err
-	}
-	lease.mode, lease.token = Mode(h.Mode), h.Given
-	lease.d.Do(func(now clock.Instant) { lease.machine.Resume(now, h.Attempt, h.Token) })
-	if won, failure := lease.awaitDecision(ctx); !won {
-		return nil, failure
-	}
-	lease.Heartbeat()
-	return lease, nil
-}
-
-// checkResume rejects a handover that cannot be resumed with the settings s.
-func (b *backend) checkResume(ctx context.Context, h handover.Lease, s *settings) error {
-	if b.set.Limits().Reach <= ReachProcess {
-		return fmt.Errorf("%w: the stores are local to this process", ErrUnsupported)
-	}
-	if set := Fingerprint(h.Set); set != b.fingerprint {
-		return fmt.Errorf("%w: the lease belongs to set %s, but this Locker uses set %s", ErrMismatch, set, b.fingerprint)
-	}
-	if err := s.check(&b.backendConfig); err != nil {
-		return err
-	}
-	if err := checkKey(h.Key, b.set.Limits().MaxKey); err != nil {
-		return err
-	}
-	return checkContext(ctx)
 }
 
 // withOp adds the operation and key to ErrReleased. Other errors already include them.

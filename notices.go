@@ -53,7 +53,7 @@ func (l *Lease) applyNotices(now clock.Instant, notices []core.Notice) func() {
 		l.mode = Mode(l.machine.Mode())
 	}
 	done := successor == nil && l.machine.Done()
-	if len(notices) == 0 && !done {
+	if len(notices) == 0 && !done && l.deferred == nil {
 		return nil
 	}
 	if l.listening && l.machine.Stage() > core.StageHeld {
@@ -169,7 +169,7 @@ func (l *Lease) released(now clock.Instant, ok bool) {
 	if err == nil && l.machine.Quorum().LostBeforeRelease() {
 		err = l.lostError(LostTakenOver)
 	}
-	if !ok {
+	if acknowledged, _, _ := l.machine.Quorum().ReleaseState(); !ok && !l.isReleasedBy(acknowledged) {
 		unreleased := l.votesError("release", ErrNoQuorum)
 		unreleased.reasons = append(unreleased.reasons, errExpiresWithTTL)
 		if err != nil {
@@ -244,7 +244,7 @@ func (l *Lease) transferTo(now clock.Instant, serial uint32, rest []core.Notice)
 	successor.token, successor.started, successor.serial = l.machine.Quorum().Token(), now, l.serial
 	successor.requests, successor.abandoned = l.requests, l.abandoned
 	successor.current.Store(l.backend())
-	successor.change, successor.inUse = l.change, l.inUse
+	successor.route, successor.inUse = l.route, l.inUse
 	l.d.SetOwner((*leaseOwner)(successor))
 	if successor.listening = l.listening; l.listening {
 		l.backend().waiters.Replace((*leaseWaiter)(l), (*leaseWaiter)(successor))

@@ -141,7 +141,7 @@ func (c *onceCall) claim(ctx context.Context) (*Lease, error) {
 	for backoff := c.settings.backoffMin; ; backoff = min(2*backoff, c.settings.backoffMax) {
 		attempt := *c.settings
 		attempt.wait = c.waitLeft()
-		lease, err := c.locker.backend().checkAndAcquire(ctx, c.key, &attempt, nil)
+		lease, err := c.locker.checkAndAcquire(ctx, c.key, &attempt, nil)
 		if err != nil {
 			return nil, err
 		}

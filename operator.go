@@ -68,8 +68,17 @@ func (v Verdict) String() string { return core.NameOf("verdict", v, "unknown", "
 // Inspect also advances the recovery of stores: it updates those that missed a membership change,
 // ends quarantines that have elapsed, and starts restoring values. It waits for the values at most
 // twice [CallLimit].
-func (l *Locker) Inspect(ctx context.Context, key string) (*Status, error) {
-	b := l.backend()
+func (l *Locker) Inspect(ctx context.Context, key string) (s *Status, err error) {
+	_ = l.onCurrentSet(ctx, func(b *backend) error {
+		if s, err = b.inspectHealth(ctx, key); err != nil {
+			return nil
+		}
+		return rejectedBy(s.Stores)
+	})
+	return s, err
+}
+
+func (b *backend) inspectHealth(ctx context.Context, key string) (*Status, error) {
 	s, err := b.inspectHolders(ctx, key)
 	if err == nil && b.evaluator().MayCatchUp(summarize(s.Stores)) {
 		b.catchUp.Run(ctx)
@@ -244,10 +253,18 @@ type Listing struct {
 // number of keys. If ctx is canceled, List returns what it has found so far. It returns an error
 // only for a nil context. Like a [Status], the result may already be stale.
 func (l *Locker) List(ctx context.Context, limit int) (*Listing, error) {
-	b := l.backend()
-	if err := b.require(ctx); err != nil {
-		return nil, b.opError("list", "", err)
+	if err := l.backend().require(ctx); err != nil {
+		return nil, l.backend().opError("list", "", err)
 	}
+	var list *Listing
+	_ = l.onCurrentSet(ctx, func(b *backend) error {
+		list = b.list(ctx, limit)
+		return rejectedBy(list.Stores)
+	})
+	return list, nil
+}
+
+func (b *backend) list(ctx context.Context, limit int) *Listing {
 	// Any key shows which stores respond, vote and serve this set.
 	stores := b.inspect(ctx, "quorum", nil).Stores
 	search := &status.Search[*Status]{Limit: limit, Failed: storeErrors(stores)}
@@ -266,10 +283,10 @@ func (l *Locker) List(ctx context.Context, limit int) (*Listing, error) {
 	slices.SortFunc(result.Names, func(a, b *Status) int { return cmp.Compare(a.Key, b.Key) })
 	if limit > 0 && len(result.Names) > limit {
 		result.Names = result.Names[:limit]
-		return result, nil
+		return result
 	}
 	result.Complete = !b.set.shape.IsQuorum(func(i int) bool { return stores[i].Err != nil || stores[i].State.QuarantineLeft > 0 })
-	return result, nil
+	return result
 }
 
 // listStore pages through the keys of one store.
@@ -301,12 +318,15 @@ func storeErrors(stores []StoreStatus) (errs []error) {
 // It also emits an [EventAdvice] for each failure domain that can form or block a quorum; see
 // [AllowDomain].
 func (l *Locker) Check(ctx context.Context) error {
-	b := l.backend()
+	return l.onCurrentSet(ctx, func(b *backend) error { return b.check(ctx) })
+}
+
+func (b *backend) check(ctx context.Context) error {
 	if err := b.require(ctx); err != nil {
 		return b.opError("check", "", err)
 	}
 	for _, risk := range b.set.shape.Risks() {
-		l.reports.emit(Event{Kind: EventAdvice, Err: errors.New(risk)})
+		b.locker.reports.emit(Event{Kind: EventAdvice, Err: errors.New(risk)})
 	}
 	votes := b.checkVotes(ctx)
 	e := &OpError{Op: "check", Need: b.set.shape.Rule.Need(), Votes: votes}
@@ -368,7 +388,10 @@ var errDuplicateServers error = &specificError{"two members are the same server"
 // of such a loss: a lock that is still held could get a second holder. That holder's fencing
 // token is higher if the servers' clocks differ by less than the duration of the outage.
 func (l *Locker) Init(ctx context.Context, stores ...string) error {
-	b := l.backend()
+	return l.onCurrentSet(ctx, func(b *backend) error { return b.initIfNew(ctx, stores) })
+}
+
+func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 	if err := b.require(ctx); err != nil {
 		return b.opError("init", "", err)
 	}
@@ -396,7 +419,7 @@ func (l *Locker) Init(ctx context.Context, stores ...string) error {
 			return failed
 		}
 		left := b.initLimit(latest) - time.Since(begin)
-		if left <= 0 {
+		if left <= 0 || b != b.locker.backend() {
 			return failed
 		}
 		b.quarantine.StartAll() // an elapsed quarantine must be ended by a client
@@ -442,7 +465,10 @@ func (b *backend) surveyVotes(s *recovery.Survey) []Vote {
 // held, ForceInit admits a second holder. It is separate from Init so that a script that calls
 // Init at every start cannot do this by accident.
 func (l *Locker) ForceInit(ctx context.Context, stores ...string) error {
-	b := l.backend()
+	return l.onCurrentSet(ctx, func(b *backend) error { return b.forceInit(ctx, stores) })
+}
+
+func (b *backend) forceInit(ctx context.Context, stores []string) error {
 	if err := b.require(ctx); err != nil {
 		return b.opError("init", "", err)
 	}
@@ -477,11 +503,16 @@ func (b *backend) initialize(ctx context.Context, stores []string) error {
 // A store that lost all its data, or does not respond within [ReleaseLimit], provides no evidence.
 // Used returns an error only for a nil context.
 func (l *Locker) Used(ctx context.Context) ([]string, error) {
-	b := l.backend()
-	if err := b.require(ctx); err != nil {
-		return nil, b.opError("used", "", err)
+	if err := l.backend().require(ctx); err != nil {
+		return nil, l.backend().opError("used", "", err)
 	}
-	s := b.recovery.Survey(ctx)
+	var s *recovery.Survey
+	_ = l.onCurrentSet(ctx, func(b *backend) error {
+		if s = b.recovery.Survey(ctx); s.Mismatch {
+			return ErrMismatch
+		}
+		return nil
+	})
 	if !s.Quarantined {
 		return nil, nil // no store responded, or none needs initializing
 	}
@@ -494,7 +525,10 @@ func (l *Locker) Used(ctx context.Context) ([]string, error) {
 // quarantined are unaffected. The error matches [ErrUnsupported] if a store does not implement
 // [HighWater].
 func (l *Locker) Forgotten(ctx context.Context, stores ...string) error {
-	b := l.backend()
+	return l.onCurrentSet(ctx, func(b *backend) error { return b.declareDataLoss(ctx, stores) })
+}
+
+func (b *backend) declareDataLoss(ctx context.Context, stores []string) error {
 	if len(stores) == 0 {
 		return fmt.Errorf("%w: Forgotten requires at least one store name", ErrInvalidOption)
 	}

@@ -49,6 +49,7 @@ type settings struct {
 	clock        clock.Clock
 	cluster      bool
 	again        bool              // Once reruns a completed tick
+	ownTTL       bool              // the call has a TTL option, so its TTL is not a default
 	nested       bool              // a reader whose caller already reads the same key, see checkNested
 	trial        bool              // the caller retries on failure, so no event is emitted
 	leaseConfig  *core.LeaseConfig // derived from these settings if many leases share them; otherwise nil
@@ -281,6 +282,7 @@ func (s settings) changed(options []Option, perCall bool) (settings, error) {
 			return s, fmt.Errorf("%w: %s applies to the whole Locker; pass it to New, not to an individual call", ErrInvalidOption, o.name)
 		}
 		o.apply(&s)
+		s.ownTTL = s.ownTTL || perCall && o.name == "TTL"
 	}
 	return s, nil
 }

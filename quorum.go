@@ -82,7 +82,8 @@ type Locker struct {
 	current      atomic.Pointer[backend]        // everything that depends on the set of stores; see backend
 	home         *backend                       // the set that the Locker was created for, and whose stores it closes
 	change       atomic.Pointer[followedChange] // the latest change that it has followed; nil if none
-	changeMu     sync.Mutex                     // serializes writes of change
+	moves        atomic.Uint32                  // counts its moves between the sets of changes
+	changeMu     sync.Mutex                     // serializes writes of current, change and moves
 	defaults     settings                       // for calls without options
 	configured   atomic.Pointer[settings]       // replaces defaults for new calls after Configure
 	processLabel string                         // host, process ID and start time, for labels
@@ -133,7 +134,7 @@ func newLocker(c backendConfig, s settings) (*Locker, error) {
 }
 
 // backend returns the Locker's connection to its stores, or nil if l was not created by [New]. An
-// operation calls it once, so that it sees a single set of stores.
+// operation that contacts the stores obtains it from onCurrentSet instead.
 func (l *Locker) backend() *backend {
 	if l == nil {
 		return nil
@@ -159,12 +160,11 @@ func (l *Locker) backend() *backend {
 // immediately instead of deadlocking. Shared locks may nest, but the inner one does not wait
 // behind a writer.
 func (l *Locker) Acquire(ctx context.Context, key string, options ...Option) (*Lease, error) {
-	b := l.backend()
-	if len(options) == 0 && b != nil {
-		return b.checkAndAcquire(ctx, key, l.callDefaults(), nil)
+	if len(options) == 0 && l.backend() != nil {
+		return l.checkAndAcquire(ctx, key, l.callDefaults(), nil)
 	}
 	s, err := l.with(options)
-	return b.checkAndAcquire(ctx, key, &s, err)
+	return l.checkAndAcquire(ctx, key, &s, err)
 }
 
 // TryAcquire is like Acquire but makes a single attempt, and returns [ErrHeld] immediately if
@@ -182,7 +182,7 @@ func (l *Locker) TryAcquire(ctx context.Context, key string, options ...Option) 
 func (l *Locker) Force(ctx context.Context, key string, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.kind, s.op = KindForce, "force"
-	return l.backend().checkAndAcquire(ctx, key, &s, err)
+	return l.checkAndAcquire(ctx, key, &s, err)
 }
 
 // Do acquires the lock, calls fn and releases the lock. fn is called only while the lock is held.
@@ -289,6 +289,7 @@ func (l *Locker) Configure(options ...Option) error {
 		if err != nil {
 			return err
 		}
+		s.ownTTL = false
 		if s.observe == nil {
 			s.observe = added.observe // turns off the default log lines, as the options do in New
 		}

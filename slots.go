@@ -116,17 +116,6 @@ func retryable(err error, failOnOutage bool) bool {
 	return errors.Is(err, ErrHeld) && !errors.Is(err, errNested) || errors.Is(err, ErrNoQuorum) && !failOnOutage && !errors.Is(err, errUnsuitable)
 }
 
-// withEndCause adds the reason why the wait ended to err.
-func withEndCause(err, why error) error {
-	e := (*OpError)(nil)
-	if errors.Is(err, why) || !errors.As(err, &e) {
-		return err
-	}
-	ended := *e
-	ended.reasons = append(slices.Clone(e.reasons), why)
-	return &ended
-}
-
 func (s *Slots) slotKey(i int) string { return fmt.Sprintf("%s#%d", s.key, i+1) }
 
 // slotCall is one call of [Slots.Acquire]. It keeps the count lock while it waits, so that a slot
@@ -319,8 +308,15 @@ func (s *Slots) checkOldest(holders []Holder) error {
 
 // countHolders returns one vote of each owner that may hold the count lock: the vote that completed
 // its quorum, or else its latest. An owner does not hold the lock if a quorum has no vote for it.
-func (s *Slots) countHolders(ctx context.Context) ([]Holder, error) {
-	b := s.locker.backend()
+func (s *Slots) countHolders(ctx context.Context) (holders []Holder, err error) {
+	err = s.locker.onCurrentSet(ctx, func(b *backend) (err error) {
+		holders, err = s.countHoldersOn(ctx, b)
+		return err
+	})
+	return holders, err
+}
+
+func (s *Slots) countHoldersOn(ctx context.Context, b *backend) ([]Holder, error) {
 	status, err := b.inspectHolders(ctx, s.key+countSuffix)
 	if err != nil {
 		return nil, err

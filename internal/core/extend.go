@@ -113,7 +113,7 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		waiting = q.raise(now) || waiting
 		waiting = q.repair(now) || waiting // repeated, because any response may reveal a missing vote
 	}
-	if !waiting {
+	if !waiting || q.roundRejected() {
 		q.round.active = false
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A client that knows both sets of a membership change follows it. It reads the stage from the
-// stores ([Follower]), starts new acquisitions on the set that they serve, and moves its held
+// stores ([Locate]), starts new acquisitions on the set that they serve, and moves its held
 // leases there ([Lease.Move]). Votes belong to an owner and not to a set, so a move sends nothing
 // by itself: it only changes the stores, the fingerprint and the rule of later rounds.
 //
@@ -23,74 +23,6 @@ import (
 // repair can be rejected for a long time, so a lease first enters PositionBridge and keeps renewing
 // as a client of the old set. If the stores have stopped serving that set, the lease catches up
 // instead: it must collect a joint quorum before its old validity ends.
-
-// Position is the place of a client or a lease in a membership change.
-type Position uint8
-
-// The positions.
-const (
-	PositionOld    Position = iota // uses the old set
-	PositionBridge                 // renews with the old set while it collects votes from the added stores
-	PositionJoint                  // uses the joint set
-	PositionNew                    // uses the new set
-)
-
-// ForAcquisition returns the position at which a client at p starts new acquisitions. They have no
-// votes to preserve, so they skip the bridge.
-func (p Position) ForAcquisition() Position {
-	if p == PositionBridge {
-		return PositionJoint
-	}
-	return p
-}
-
-// Follower tracks the position of a client. It starts at Position.
-type Follower struct {
-	Position Position
-	Done     bool // the change is complete, so the stage need not be read again
-}
-
-// Observe updates the position from the stage that a completed, read-only [SetChange] found. It
-// ignores inconclusive results. A client never leaves the new set, because a change cannot be
-// abandoned once that set is open.
-func (f *Follower) Observe(c *SetChange) {
-	switch {
-	case f.Position == PositionNew:
-	case c.stage >= ChangeOpened, c.stage == ChangeJoined && c.cfg.Bugs.has(BugFollowEarly):
-		f.Position = PositionNew
-	case c.stage >= ChangeJoining && c.oldServed():
-		f.Position = PositionBridge
-	case c.stage >= ChangeJoining:
-		f.Position = PositionJoint
-	case c.cfg.Old.Met(c.accepting(c.cfg.From)) && !c.cfg.New.Met(c.accepting(c.cfg.To)):
-		f.Position = PositionOld
-	}
-	f.Done = f.Done || f.Position == PositionNew && c.cfg.New.Met(c.accepting(c.cfg.To)&^c.accepting(c.cfg.Joint))
-}
-
-// accepting returns the responding stores that serve a set, even if they also serve the joint set
-// of another change, which may have begun since the last reading.
-func (c *SetChange) accepting(set uint64) (stores Set) {
-	for i := range c.cfg.New.N() {
-		if !c.silent.Has(i) && c.sets[i].Has(set) {
-			stores = stores.With(i)
-		}
-	}
-	return stores
-}
-
-// ReadStage returns the settled SetChange that results from the given responses, which are indexed
-// like the stores of cfg. It is for callers that query the stores themselves.
-func ReadStage(cfg SetChangeConfig, members []Member) *SetChange {
-	c := NewSetChange(cfg)
-	for i, m := range members {
-		if c.sets[i], c.stages[i] = m.Serves, c.stageOf(m.Serves); !m.Answered {
-			c.silent = c.silent.With(i)
-		}
-	}
-	c.readStage()
-	return c
-}
 
 // Votes do not show which set their holder uses. While a change is in progress, a following client
 // therefore keeps a short-lived vote on a key of its own, which starts with MarkerPrefix. The label
@@ -159,10 +91,10 @@ func (l *Lease) NextMove() (to Position, due bool) {
 	return to, to != q.position && l.betweenRounds()
 }
 
-// betweenRounds reports whether the lease is awaiting no response.
+// betweenRounds reports whether no round or mode change is in progress. A move does not wait for
+// other calls, because a hung store can keep one in flight at all times.
 func (l *Lease) betweenRounds() bool {
-	changing := l.requests != nil && l.requests.modeStep != modeWaits && !l.undoing()
-	return !l.inRound && !changing && l.q.membersWhere(func(m *member) bool { return m.busy && !m.timedOut }) == 0
+	return !l.inRound && (l.requests == nil || l.requests.modeStep == modeWaits || l.undoing())
 }
 
 // nextPosition returns the next step toward target.
@@ -227,7 +159,7 @@ func (l *Lease) limitTTL() {
 // does not contain are left to expire, because the current validity may rely on them.
 func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 	for i := range q.members {
-		if q.members[i].busy { // it has timed out
+		if q.members[i].busy { // as if it had timed out
 			q.endCall(now, i, Answer{Outcome: Unknown})
 		}
 		q.members[i].want = wantNothing
@@ -272,6 +204,22 @@ func (q *Quorum) fingerprint(i int) uint64 {
 		return q.cfg.Bridge.From
 	}
 	return q.cfg.Request.Set
+}
+
+// waitsForOldQuorum reports whether the attempt may not query store i yet, because the store was
+// added by a membership change. The lock may be held by a lease that has no vote there. A grant
+// would raise the store's counter above that lease's token, and a lease that cannot raise its own
+// votes (see mayGrantLate) could then not move.
+func (q *Quorum) waitsForOldQuorum(i int) bool {
+	b := q.cfg.Bridge
+	return b != nil && q.kind == New && !b.OldStores.Has(i) && !b.Old.Met(q.Votes())
+}
+
+// roundRejected reports whether the stores that have reached another stage rule out a quorum. The
+// round then ends without waiting for the rest, so that a hung store does not delay the move.
+func (q *Quorum) roundRejected() bool {
+	rejected := func(m *member) bool { return m.outcome == Mismatch && !m.busy && m.want == wantNothing }
+	return q.following && !q.round.won && !q.cfg.Rule.Met(Full(len(q.members))&^q.membersWhere(rejected))
 }
 
 // catchingUp reports whether the lease uses the joint set but has its validity from the old one.

@@ -182,7 +182,7 @@ func (s *followState) readStage(sc *followScope) error {
 	for i, store := range s.stores {
 		members[i] = core.Member{Answered: true, Serves: store.Record.Sets()}
 	}
-	s.client.Observe(core.ReadStage(sc.config(core.ChangeNone, sc.bugs), members))
+	s.client.Observe(s.client.Locate(sc.config(core.ChangeNone, sc.bugs), members))
 	return s.drive(sc, func(l *core.Lease, now clock.Instant) { l.Retarget(now, s.client.Position) })
 }
 
@@ -417,15 +417,5 @@ func TestMoveDoesNotRenewALeaseWithoutRenewal(t *testing.T) {
 	l.Wake(now)
 	if calls := l.Calls(); len(calls) > 0 || l.Next() != until || l.Position() != core.PositionNew {
 		t.Errorf("at position %d, the lease sent %d requests and wakes at %v; want the new set, none and %v", l.Position(), len(calls), l.Next(), until)
-	}
-}
-
-// A change can be abandoned and another begun between two readings of the stage.
-func TestFollowerReturnsToTheOldSetWhenAnotherChangeHasBegun(t *testing.T) {
-	const otherJoint = 0xd
-	members := []core.Member{{Answered: true, Serves: core.SetsOf(from, otherJoint)}, {Answered: true, Serves: core.SetsOf(from)}}
-	f := core.Follower{Position: core.PositionJoint}
-	if f.Observe(core.ReadStage(replaceOne.config(core.ChangeNone, 0), members)); f.Position != core.PositionOld {
-		t.Errorf("position %d, want the old set", f.Position)
 	}
 }

@@ -225,7 +225,7 @@ func (q *Quorum) nextToAsk() int {
 	next, best := -1, 0
 	for n := range q.members {
 		i := q.identity.Ranking.At(n)
-		if q.members[i].vote != notAsked {
+		if q.members[i].vote != notAsked || q.waitsForOldQuorum(i) {
 			continue
 		}
 		rank := 3

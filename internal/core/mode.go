@@ -20,7 +20,7 @@ const (
 	modeWaits         modeStep = iota // waiting for the current round
 	modeCountsReaders                 // a promotion extends the lease and counts the readers
 	modePromoting                     // a promotion converts the votes
-	modeUndoing                       // a failed promotion converts them back
+	modeUndoing                       // a failed promotion converts them back, or a demotion is repeated after a move
 	modeDemoting
 )
 
@@ -132,13 +132,16 @@ func (l *Lease) settleChange(now clock.Instant) {
 	case modeUndoing:
 		if won {
 			l.renewAt = l.nextRenewal(l.roundAt) // even if automatic renewal is disabled
-			l.endChange(false, l.q.Failure())
+			l.endChange(r.changes[0].to == Shared, l.q.Failure())
 		}
 	case modeDemoting:
 		switch {
 		case won:
 			l.endChange(true, FailureNone)
-		case !l.inRound:
+		case l.inRound:
+		case l.q.following && l.q.refusedAs(Mismatch) != 0:
+			r.modeStep = modeUndoing // the stores have reached another stage; the holder already acts as a reader
+		default:
 			l.lose(LostQuorum)
 		}
 	}

@@ -17,9 +17,26 @@ type SetChangeConfig struct {
 	Request   Request
 	CallLimit time.Duration
 	ScanLimit time.Duration // additional time for a call that scans a store's counters
-	// CopyValues makes the change wait for [SetChange.Copied] before it opens the new set.
-	CopyValues bool
-	Bugs       Bugs
+	Work      bool          // the caller performs the [ChangeWork]; otherwise it is skipped
+	Hung      Set           // stores that are known to time out
+	Bugs      Bugs
+}
+
+// metByBoth reports whether s contains a quorum of the old set and one of the new set.
+func (c SetChangeConfig) metByBoth(s Set) bool { return c.Old.Met(s) && c.New.Met(s) }
+
+// RetiredSet returns the set whose retirement matters for a store that serves sets, and the
+// fingerprint with which to query the store. For a store of the new set, it is the old set. For a
+// store that serves the old set together with an unknown one, it is that set, which may be left
+// over from the previous change.
+func (c SetChangeConfig) RetiredSet(sets Sets) (retired, fingerprint uint64, matters bool) {
+	switch {
+	case sets.Has(c.To):
+		return c.From, c.To, true
+	case sets.Has(c.From) && sets.N == 2 && !sets.Has(c.Joint) && sets != incomplete(c.From):
+		return sets.Of[0] ^ sets.Of[1] ^ c.From, c.From, true
+	}
+	return 0, 0, false
 }
 
 // ChangeStage is the progress of a store, or of the whole change, from the old set to the new one.
@@ -46,7 +63,7 @@ const (
 	taskPause                       // waiting
 	taskReadSteps                   // reading the stores' high-water marks
 	taskRaise                       // raising new stores above the old stores' tokens
-	taskCopy                        // waiting for the caller to copy the values
+	taskWork                        // waiting for the caller; see ChangeWork
 	taskDone                        // finished
 )
 
@@ -70,6 +87,7 @@ const changePause = time.Second
 type SetChange struct {
 	cfg      SetChangeConfig
 	task     changeTask
+	work     ChangeWork // of taskWork
 	calls    []Call
 	seq      uint32
 	wakeAt   clock.Instant
@@ -80,6 +98,8 @@ type SetChange struct {
 	sets      [MaxMembers]Sets        // responses to the last survey
 	stages    [MaxMembers]ChangeStage // the stages that those responses imply
 	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
+	retired   Set                     // see Member
+	hung      Set                     // stores whose last call timed out; surveys do not wait for them
 	reachable Set                     // stores that responded to the last finished survey
 	stage     ChangeStage
 	joinedAt  clock.Instant // when a quorum of both sets was first seen at ChangeJoined
@@ -93,26 +113,34 @@ type SetChange struct {
 	voting          Set
 	quarantinesOver [MaxMembers]string // quarantines whose period elapsed before highest was read
 	raised          Set
+	initTried       Set  // added stores for which WorkInit has been done
+	initialized     Set  // added stores that vote
+	recorded        bool // WorkRecord has succeeded
 	copied          bool // a quorum of the new set has the values
 	mayOpen         bool // the new set may be served
 	failed          bool
 }
 
 // NewSetChange returns a SetChange that has sent nothing yet.
-func NewSetChange(cfg SetChangeConfig) *SetChange { return &SetChange{cfg: cfg, wakeAt: Never} }
+func NewSetChange(cfg SetChangeConfig) *SetChange {
+	return &SetChange{cfg: cfg, wakeAt: Never, hung: cfg.Hung}
+}
 
 // Settled reports whether the change has finished.
 func (c *SetChange) Settled() bool { return c.task == taskDone }
 
-// AwaitsCopy reports whether the caller must now copy the values to the new set and call Copied.
-// Clients of the old set can no longer write, and clients of the new set cannot read yet.
-func (c *SetChange) AwaitsCopy() bool { return c.task == taskCopy }
-
-// Copied resumes the change after the values have been copied.
-func (c *SetChange) Copied(now clock.Instant) {
-	c.copied = true
-	c.survey(now)
+// Members returns the responses to the last survey.
+func (c *SetChange) Members() []Member {
+	members := make([]Member, c.cfg.Old.N())
+	for i := range members {
+		if !c.silent.Has(i) {
+			members[i] = Member{Answered: true, Serves: c.sets[i], Retired: c.retired.Has(i)}
+		}
+	}
+	return members
 }
+
+func (c *SetChange) reading() reading { return readingOf(c.cfg, c.Members()) }
 
 // Failed reports whether the change stopped because a store serves a set that does not belong
 // to it.
@@ -166,7 +194,7 @@ func (c *SetChange) all() Set { return c.cfg.OldStores | c.cfg.NewStores }
 
 func (c *SetChange) survey(now clock.Instant) {
 	c.startTask(now, taskSurvey, c.all())
-	c.silent = c.all()
+	c.silent, c.retired = c.all(), 0
 	for i := range c.cfg.Old.N() {
 		c.send(i, ReadSets, func(*Request) {})
 	}
@@ -179,6 +207,7 @@ func (c *SetChange) Wake(now clock.Instant) {
 	case c.task == taskPause:
 		c.survey(now)
 	default:
+		c.hung |= c.asked &^ c.answered
 		c.answered = c.asked
 		c.next(now)
 	}
@@ -186,8 +215,14 @@ func (c *SetChange) Wake(now clock.Instant) {
 
 // Answer handles the result of a call.
 func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
-	if seq != c.seq || !c.asked.Has(store) || c.answered.Has(store) || c.task == taskDone {
+	if a.Outcome == Granted {
+		c.hung = c.hung.Without(store) // even if the response is too late to count
+	}
+	if seq != c.seq || !c.asked.Has(store) || c.answered.Has(store) || c.task == taskDone || c.task == taskPause {
 		return
+	}
+	if a.Outcome != Granted && c.wakeAt.Sub(now) < c.callLimit()/2 {
+		c.hung = c.hung.With(store)
 	}
 	c.answered = c.answered.With(store)
 	if a.Outcome == Granted {
@@ -195,6 +230,9 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 		case taskSurvey:
 			c.silent = c.silent.Without(store)
 			c.sets[store], c.stages[store] = a.Sets, c.stageOf(a.Sets)
+			if a.Retired {
+				c.retired = c.retired.With(store)
+			}
 		case taskMove:
 			c.moved = true
 		case taskReadSteps:
@@ -203,15 +241,21 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 			c.raised, c.moved = c.raised.With(store), true
 		}
 	}
-	if c.answered == c.asked {
+	if c.answered == c.asked || c.task == taskSurvey && c.answered|c.hung == c.asked && c.hasQuorum(c.Responsive()) {
 		c.next(now)
 	}
 }
 
-// next continues after every store has responded or timed out.
+// hasQuorum reports whether stores are enough for the next step.
+func (c *SetChange) hasQuorum(stores Set) bool {
+	return (c.mayOpen || c.cfg.Old.Met(stores)) && (c.cfg.Until == ChangeOld || c.cfg.New.Met(stores))
+}
+
+// next continues after the stores have responded or timed out.
 func (c *SetChange) next(now clock.Instant) {
 	switch {
 	case c.task == taskSurvey:
+		c.recognizeLeftovers()
 		c.plan(now)
 		c.reachable = c.all() &^ c.silent
 	case c.task == taskReadSteps:
@@ -236,7 +280,7 @@ const raiseRequests = 6
 
 // callLimit returns the timeout for the calls of the current task.
 func (c *SetChange) callLimit() time.Duration {
-	if c.task == taskRaise && c.cfg.CopyValues {
+	if c.task == taskRaise && c.cfg.Work {
 		return raiseRequests * c.cfg.CallLimit
 	}
 	return c.cfg.CallLimit
@@ -313,8 +357,21 @@ func (c *SetChange) between(from, to ChangeStage) Set {
 	return set
 }
 
-// metByBoth reports whether s contains a quorum of the old set and one of the new set.
-func (c *SetChange) metByBoth(s Set) bool { return c.cfg.Old.Met(s) && c.cfg.New.Met(s) }
+// recognizeLeftovers finds the stores that missed only the last stage of the previous change, and so
+// still serve its joint set together with the old set. Earlier releases do not record retired sets,
+// but they mark the other stores as incomplete. If such stores form a quorum, the other change is
+// still in progress.
+func (c *SetChange) recognizeLeftovers() {
+	leftovers := c.between(changeForeign, changeForeign) & c.reading().old
+	if c.serving(incomplete(c.cfg.From)) == 0 {
+		leftovers &= c.retired
+	}
+	for i := range c.cfg.Old.N() {
+		if leftovers.Has(i) && !c.cfg.Old.Met(leftovers) {
+			c.stages[i] = ChangeOld
+		}
+	}
+}
 
 // plan decides what to do next from the sets that the stores serve.
 func (c *SetChange) plan(now clock.Instant) {
@@ -331,7 +388,7 @@ func (c *SetChange) plan(now clock.Instant) {
 	}
 	switch {
 	case c.oldServed():
-		c.mayOpen, c.joined, c.copied, c.raised = false, false, false, 0
+		c.mayOpen, c.joined, c.copied, c.recorded, c.raised = false, false, false, false, 0
 	case c.opened():
 		c.mayOpen = true
 	case c.mayOpen:
@@ -341,12 +398,15 @@ func (c *SetChange) plan(now clock.Instant) {
 	}
 	c.updateStage(now)
 	switch until := c.cfg.Until; {
+	case c.cfg.Work && c.oldServed() && !c.prepareAdded(now):
 	case !c.mayOpen && (c.stage < ChangeJoining || until <= ChangeJoining && c.stage == ChangeJoining):
 		c.advance(now, ChangeJoining)
 	case !c.mayOpen && (c.stage < ChangeJoined || until <= ChangeJoined):
 		c.advance(now, ChangeJoined)
 	case !c.mayOpen:
 		c.prepare(now)
+	case c.cfg.Work && c.stage >= ChangeOpened && !c.recorded:
+		c.startWork(now, WorkRecord, c.cfg.NewStores&c.reading().new)
 	case c.stage < ChangeOpened || until <= ChangeOpened && c.stage == ChangeOpened:
 		c.advance(now, ChangeOpened)
 	default:
@@ -371,19 +431,8 @@ func (c *SetChange) readStage() {
 	c.finish(false)
 }
 
-// opened reports whether an earlier SetChange opened the new set after waiting for old leases and
-// raising the new stores. That is the case if a quorum of the new set serves it together with the
-// joint set, which only a SetChange causes, or if a quorum serves it at all while a quorum of the
-// old stores has left the old set.
-//
-// A single store proves nothing: a client that started too early may have bound an empty store to
-// the new set, or a store may be left over from an earlier change between the same sets. A quorum
-// is proof, because stores revert only when a change is abandoned. A quorum then serves the old
-// set, and the change starts over.
-func (c *SetChange) opened() bool {
-	return c.cfg.New.Met(c.between(ChangeOpened, ChangeOpened)) ||
-		c.cfg.New.Met(c.between(ChangeOpened, ChangeDone)) && c.cfg.Old.Met(c.between(ChangeJoined, ChangeDone))
-}
+// opened reports whether an earlier SetChange opened the new set.
+func (c *SetChange) opened() bool { return c.reading().opened(c.cfg) }
 
 // admitForeign handles stores that serve a foreign set. They may have missed an earlier change, in
 // which case they are treated as unresponsive. It returns false if they indicate that this change
@@ -393,7 +442,7 @@ func (c *SetChange) admitForeign() bool {
 	foreign := c.between(changeForeign, changeForeign)
 	missed := foreign&^c.cfg.OldStores == 0 && c.cfg.Old.Met(c.serving(incomplete(c.cfg.From)))
 	begun := c.between(ChangeJoining, ChangeDone) != 0
-	if foreign != 0 && !(missed || begun && c.metByBoth(c.all()&^foreign)) {
+	if foreign != 0 && !(missed || begun && c.cfg.metByBoth(c.all()&^foreign)) {
 		return false
 	}
 	c.silent |= foreign
@@ -407,12 +456,12 @@ func (c *SetChange) updateStage(now clock.Instant) {
 	c.stage = ChangeNone
 	for s := ChangeOld; s <= ChangeDone; s++ {
 		stand := c.between(s, ChangeDone)
-		if c.metByBoth(stand) || c.mayOpen && c.cfg.New.Met(stand) {
+		if c.cfg.metByBoth(stand) || c.mayOpen && c.cfg.New.Met(stand) {
 			c.stage = s
 		}
 	}
 	// Stores that serve the new set too early do not count as joined.
-	if !c.joined && c.metByBoth(c.between(ChangeJoined, ChangeOpened)) {
+	if !c.joined && c.cfg.metByBoth(c.between(ChangeJoined, ChangeOpened)) {
 		c.joined, c.joinedAt = true, now
 	}
 }
@@ -420,6 +469,17 @@ func (c *SetChange) updateStage(now clock.Instant) {
 // advance moves every store that has not reached the given stage. If all have, and it is the last
 // stage requested, the change ends.
 func (c *SetChange) advance(now clock.Instant, to ChangeStage) {
+	switch {
+	case c.moveStores(now, c.Responsive(), to):
+	case c.stage < to:
+		c.pause(now, changePause)
+	default:
+		c.finish(false)
+	}
+}
+
+// moveStores moves those of the stores that have not reached a stage, and reports whether there are any.
+func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bool {
 	type move struct {
 		store int
 		ServeOrder
@@ -434,7 +494,7 @@ func (c *SetChange) advance(now clock.Instant, to ChangeStage) {
 		from := c.stages[i]
 		early := from == ChangeDone && !c.mayOpen
 		last := from == ChangeDone && to == ChangeDone && c.sets[i] != c.target(to)
-		if c.silent.Has(i) || from >= goal && !early && !last {
+		if !stores.Has(i) || from >= goal && !early && !last {
 			continue
 		}
 		if early {
@@ -442,17 +502,14 @@ func (c *SetChange) advance(now clock.Instant, to ChangeStage) {
 		}
 		moves, asked = append(moves, move{i, ServeOrder{c.sets[i], c.target(goal)}}), asked.With(i)
 	}
-	switch {
-	case len(moves) > 0:
-		c.startTask(now, taskMove, asked)
-		for _, m := range moves {
-			c.send(m.store, Serve, func(r *Request) { r.Serve = &m.ServeOrder })
-		}
-	case c.stage < to:
-		c.pause(now, changePause)
-	default:
-		c.finish(false)
+	if len(moves) == 0 {
+		return false
 	}
+	c.startTask(now, taskMove, asked)
+	for _, m := range moves {
+		c.send(m.store, Serve, func(r *Request) { r.Serve = &m.ServeOrder })
+	}
+	return true
 }
 
 // prepare waits until every lease of the old set has ended, and then raises a quorum of the new
@@ -468,9 +525,8 @@ func (c *SetChange) prepare(now clock.Instant) {
 		c.pause(now, changePause)
 	case now < until && !c.cfg.Bugs.has(BugChangeNoWait):
 		c.pause(now, until.Sub(now))
-	case c.cfg.New.Met(c.raised) && c.cfg.CopyValues && !c.copied:
-		c.startTask(now, taskCopy, 0)
-		c.wakeAt = Never
+	case c.cfg.New.Met(c.raised) && c.cfg.Work && !c.copied:
+		c.startWork(now, WorkCopy, c.cfg.NewStores)
 	case c.cfg.New.Met(c.raised) || c.cfg.Bugs.has(BugChangeNoRaise):
 		c.mayOpen = true
 		c.advance(now, ChangeOpened)
@@ -556,78 +612,8 @@ func (c *SetChange) serving(sets Sets) Set {
 	return set
 }
 
-// abandon abandons a change, so that all stores serve only the old set again. It also abandons
-// other changes from the same old set that have not passed ChangeJoining, because two such changes
-// can block each other.
-//
-// Joint clients need a quorum of the old set, and their votes remain until they expire. Only
-// clients of the new set could therefore hold a lock concurrently with clients of the old set. If
-// a store serves the new set and no quorum serves the old one, the change cannot be abandoned.
-// Stores outside the old set are reverted first, so that a concurrent change cannot open the new
-// set on them; that change then detects that a quorum serves the old set again.
-func (c *SetChange) abandon(now clock.Instant) {
-	old := SetsOf(c.cfg.From)
-	if c.silent&c.cfg.OldStores != 0 {
-		old = incomplete(c.cfg.From) // they may have left the set
-	}
-	var back, outside, foreign Set
-	for i := range c.cfg.Old.N() {
-		inOld, sets := c.cfg.OldStores.Has(i), c.sets[i]
-		switch {
-		case c.silent.Has(i) || sets == old || sets.N == 0:
-		case c.stages[i] != changeForeign || sets.Has(c.cfg.From) || !inOld && c.servedWithOld(sets):
-			if back = back.With(i); !inOld {
-				outside = outside.With(i)
-			}
-		case inOld:
-			foreign = foreign.With(i)
-		}
-	}
-	if outside != 0 {
-		back = outside
-	}
-	serves, empty := c.between(ChangeOld, ChangeOld), c.between(ChangeNone, ChangeNone)&c.cfg.OldStores
-	switch {
-	case c.between(ChangeOpened, ChangeDone) != 0 && !c.oldServed(), !c.cfg.Old.Met(c.all() &^ foreign):
-		c.finish(true)
-	case back != 0:
-		c.moveBack(now, back, old)
-	case c.cfg.Old.Met(serves):
-		c.stage = ChangeOld
-		c.finish(false)
-	case !c.cfg.Old.Met(serves|empty) || c.cfg.New.Met(c.silent):
-		c.pause(now, changePause)
-	case c.cfg.New.Met(c.silent | c.between(changeForeign, changeForeign)):
-		c.finish(true)
-	default:
-		// The new set was never opened, so the empty stores were not erased after a completed change.
-		c.moveBack(now, empty, old)
-	}
-}
-
-// moveBack makes the given stores serve the old set.
-func (c *SetChange) moveBack(now clock.Instant, stores Set, old Sets) {
-	c.startTask(now, taskMove, stores)
-	for i := range c.cfg.Old.N() {
-		if stores.Has(i) {
-			c.send(i, Serve, func(r *Request) { r.Serve = &ServeOrder{c.sets[i], old} })
-		}
-	}
-}
-
 // oldServed reports whether a quorum serves clients of the old set.
 func (c *SetChange) oldServed() bool { return c.cfg.Old.Met(c.between(ChangeOld, ChangeJoining)) }
-
-// servedWithOld reports whether some store serves one of the given sets together with the old set,
-// which means that it belongs to another change from the old set.
-func (c *SetChange) servedWithOld(sets Sets) bool {
-	for i := range c.cfg.Old.N() {
-		if other := c.sets[i]; !c.silent.Has(i) && sets.N == 1 && other.N == 2 && other.Has(c.cfg.From) && other.Has(sets.Of[0]) {
-			return true
-		}
-	}
-	return false
-}
 
 // Rival reports whether a store serves both the old set and the joint set of another change, which
 // is therefore in progress or was left unfinished.

@@ -345,7 +345,7 @@ func (sim *changeSim) catchUp(set uint64) {
 		return sim.rules[set].Met(votes)
 	}
 	if before := sim.read[set]; before != nil {
-		for n, o := range core.CatchUp(met, set, map[uint64]uint64{joint: from}[set], before, now) {
+		for n, o := range core.CatchUp(met, set, map[uint64]uint64{joint: from}[set], before, now, 0) {
 			if o.To.N > 0 {
 				sim.caughtUp++
 				sim.send(stores[n], core.Request{Verb: core.Serve, MaxTTL: changeTTL, Serve: &o})

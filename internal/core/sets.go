@@ -61,12 +61,16 @@ func incomplete(set uint64) Sets { return SetsOf(set, ^set) }
 type Member struct {
 	Answered bool
 	Serves   Sets
+	// Retired reports that the store records the set that [SetChangeConfig.RetiredSet] names as
+	// retired. A change records that when it has opened the new set or was abandoned.
+	Retired bool
 }
 
 // CatchUp returns the updates for members that missed a membership change. The orders for other
 // members are zero. before and now are two readings, the second started after the first finished.
 // met is the rule of the set whose fingerprint is set. from is the old set's fingerprint for a
-// joint client, and 0 otherwise.
+// joint client, and 0 otherwise. obsolete holds those of the [Strays] that serve a set which the
+// others record as retired.
 //
 // The updates are safe because a quorum serves the client's set. A joint client makes a store that
 // served the old set serve both, as the change would have. After a change, a store switches from
@@ -77,7 +81,7 @@ type Member struct {
 // With a single reading, the store could be ahead rather than behind: it could have been read
 // last, after the next change had moved all stores. That change moves a quorum before any store
 // leaves the set, so a second reading shows no quorum that still has the previous change's marker.
-func CatchUp(met func(Set) bool, set, from uint64, before, now []Member) []ServeOrder {
+func CatchUp(met func(Set) bool, set, from uint64, before, now []Member, obsolete Set) []ServeOrder {
 	orders := make([]ServeOrder, len(now))
 	var present, incompletes, late Set
 	for i, m := range now {
@@ -94,6 +98,8 @@ func CatchUp(met func(Set) bool, set, from uint64, before, now []Member) []Serve
 		switch joins := from != 0 && (m.Serves == SetsOf(from) || m.Serves == incomplete(from)); {
 		case late.Has(i) && met(incompletes):
 			orders[i] = ServeOrder{m.Serves, incomplete(set)}
+		case late.Has(i) && obsolete.Has(i):
+			orders[i] = ServeOrder{m.Serves, SetsOf(set)}
 		case late.Has(i) && joins && met(present):
 			orders[i] = ServeOrder{m.Serves, SetsOf(from, set)}
 		case incompletes.Has(i) && present == Full(len(now)):
@@ -101,4 +107,28 @@ func CatchUp(met func(Set) bool, set, from uint64, before, now []Member) []Serve
 		}
 	}
 	return orders
+}
+
+// Strays returns the members that do not serve a client's set although no later change can have
+// moved them, such as an empty store that an outdated client used first. met is the rule of the set,
+// and change is nil unless it is a joint set.
+//
+// A later change moves a quorum to its own joint set before any store leaves this set. That has not
+// happened if the stores that serve this set, and no later one, intersect every quorum.
+func Strays(met func(Set) bool, set uint64, change *SetChangeConfig, members []Member) Set {
+	var unmoved, strays Set
+	for i, m := range members {
+		switch {
+		case m.Serves == SetsOf(set), m.Serves == incomplete(set), change != nil && m.Serves.Has(set):
+			unmoved = unmoved.With(i)
+		case m.Serves.Has(set), change != nil && (m.Serves.Has(change.From) || m.Serves.Has(change.To)):
+		case m.Serves.N > 0:
+			strays = strays.With(i)
+		}
+	}
+	rest := Full(len(members)) &^ unmoved
+	if met(rest) || change != nil && (change.Old.Met(rest) || change.New.Met(rest)) {
+		return 0
+	}
+	return strays
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/driver"
 	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/recovery"
 	"github.com/quorumlock/quorum/internal/replica"
 	"github.com/quorumlock/quorum/internal/topology"
 )
@@ -29,9 +30,10 @@ type Side struct {
 type Config struct {
 	From, To, Joint Side
 	Until           core.ChangeStage
-	MaxTTL          time.Duration // of the joint set
-	CallLimit       time.Duration
+	Stores          Stores
+	Hung            core.Set // stores that are known to time out
 	Transport       driver.Transport
+	Recovery        *recovery.Client
 	Replicas        *replica.Set
 	Clock           clock.Clock
 	// OnProgress receives each new stage, and the time until the leases of the old set have
@@ -45,7 +47,7 @@ type Result struct {
 	Stores   []Store
 	Finished bool  // the run was not interrupted
 	Conflict error // why the change cannot continue with these sets
-	CopyErr  error // why the values could not be copied
+	WorkErr  error // why the values could not be copied, or the change could not be recorded
 }
 
 // Store is the state of one store.
@@ -68,31 +70,33 @@ type change struct {
 	newQuorum       replica.Quorum
 	done            chan struct{} // closed when the machine has finished
 	ended           bool          // done is closed, or about to be
-	copyDue         chan struct{} // signals that the machine is waiting for the values to be copied
-	copying         bool          // that signal has been sent
+	workDue         chan work     // the work for which the machine is waiting
+	working         bool          // that work has been sent
 	reportedStage   core.ChangeStage
 	reportedWaiting bool
 }
 
 // Run advances the stores to cfg.Until, or as far as it can before ctx is done.
 func Run(ctx context.Context, cfg Config) Result {
-	c := &change{Config: cfg, done: make(chan struct{}), copyDue: make(chan struct{}, 1)}
+	c := &change{Config: cfg, done: make(chan struct{}), workDue: make(chan work, 1)}
 	c.old, c.oldQuorum = cfg.From.Set.Within(cfg.Joint.Set)
 	c.new, c.newQuorum = cfg.To.Set.Within(cfg.Joint.Set)
-	sets := Sets(cfg.From, cfg.To, cfg.Joint)
-	sets.Until, sets.CallLimit, sets.ScanLimit, sets.CopyValues, sets.Request.MaxTTL = cfg.Until, cfg.CallLimit, core.ScanLimit, true, cfg.MaxTTL
+	sets := cfg.Stores.Sets
+	sets.Until, sets.Hung, sets.Work = cfg.Until, cfg.Hung, true
+	sets.Request.MaxTTL, sets.CallLimit, sets.ScanLimit = cfg.Stores.Request.MaxTTL, cfg.Stores.Request.Limit, core.ScanLimit
 	c.machine = core.NewSetChange(sets)
 	c.driver = driver.New(ctx, c.machine, c, &driver.Config{
-		Transport: changeTransport{cfg.Transport, cfg.Replicas, cfg.Clock}, Stores: len(cfg.Joint.Set.Members), Clock: cfg.Clock,
+		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock}, Stores: len(cfg.Joint.Set.Members), Clock: cfg.Clock,
 	})
-	copyErr := c.run(ctx)
+	err := c.run(ctx)
 	r := c.result()
-	r.CopyErr = copyErr
+	r.WorkErr = err
 	return r
 }
 
-// run drives the state machine until it finishes or ctx is canceled, and copies the values when the
-// machine asks for it. It returns an error only if that copy fails.
+// run drives the state machine until it finishes or ctx is canceled, and performs the work that it
+// requests. Work also fails if a concurrent run has advanced the stores, so run returns an error only
+// if the machine requests the same work after another survey and it fails again.
 func (c *change) run(ctx context.Context) error {
 	defer func() {
 		c.driver.Stop()
@@ -101,21 +105,26 @@ func (c *change) run(ctx context.Context) error {
 		c.OnProgress = nil // late responses report nothing
 	}()
 	c.driver.Do(c.machine.Start)
+	failed := core.WorkNone
 	for {
 		select {
 		case <-c.done:
 			return nil
 		case <-ctx.Done():
 			return nil
-		case <-c.copyDue:
+		case w := <-c.workDue:
+			succeeded, err := c.perform(ctx, w)
+			if err != nil {
+				if failed == w.kind || ctx.Err() != nil {
+					return err
+				}
+				failed = w.kind
+			}
+			c.driver.Do(func(now clock.Instant) {
+				c.working = false
+				c.machine.WorkDone(now, succeeded)
+			})
 		}
-		if err := c.Replicas.Transfer(ctx, c.oldQuorum, c.newQuorum, c.new.Has); err != nil {
-			return err
-		}
-		c.driver.Do(func(now clock.Instant) {
-			c.copying = false
-			c.machine.Copied(now)
-		})
 	}
 }
 
@@ -124,9 +133,9 @@ func (c *change) Observed() bool { return false }
 
 // Settled implements [driver.Owner]. It reports progress before it lets Run return.
 func (c *change) Settled(now clock.Instant) func() {
-	if c.machine.AwaitsCopy() && !c.copying {
-		c.copying = true
-		c.copyDue <- struct{}{}
+	if kind, stores := c.machine.Work(); kind != core.WorkNone && !c.working {
+		c.working = true
+		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive(), members: c.machine.Members()}
 	}
 	stage, left := c.machine.Stage(), c.machine.Left(now)
 	progressed := c.OnProgress != nil && (stage != c.reportedStage || left > 0 && !c.reportedWaiting)
@@ -184,18 +193,25 @@ func (c *change) failure(foreign string) error {
 	return fmt.Errorf("%s belongs to neither the old nor the new set; no further changes were made", foreign)
 }
 
-// changeTransport keeps a store's values complete while a change raises its fencing tokens.
+// changeTransport adds the records of retired sets to a survey, and keeps a store's values complete
+// while a change raises its fencing tokens.
 type changeTransport struct {
 	driver.Transport
+	stores   *Stores
 	replicas *replica.Set
 	clock    clock.Clock
 }
 
 // Send implements [driver.Transport].
 func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (reply driver.Reply) {
-	if r.Verb != core.Raise {
-		return t.Transport.Send(ctx, store, r)
+	begin := time.Now()
+	send := func() { reply = t.Transport.Send(ctx, store, r) }
+	if r.Verb == core.Raise {
+		t.replicas.KeepComplete(ctx, store, t.clock, send)
+		return reply
 	}
-	t.replicas.KeepComplete(ctx, store, t.clock, func() { reply = t.Transport.Send(ctx, store, r) })
+	if send(); r.Verb == core.ReadSets && reply.Err == nil {
+		reply.Answer.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Answer.Sets, begin)
+	}
 	return reply
 }

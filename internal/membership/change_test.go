@@ -31,25 +31,19 @@ func (f *fakeStores) Send(_ context.Context, store int, r *core.Request) driver.
 	return driver.Reply{Answer: core.Answer{Outcome: core.Granted, Sets: f.serves[store]}}
 }
 
-func TestRun(t *testing.T) {
-	for name, tc := range map[string]struct {
-		newStore core.Sets
-		foreign  bool
-	}{"unused new store": {}, "new store of a third set": {core.SetsOf(9), true}} {
-		synctest.Test(t, func(t *testing.T) {
-			stores := &fakeStores{serves: [2]core.Sets{core.SetsOf(1), tc.newStore}}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			r := Run(ctx, Config{
-				From: side(t, "a", 1), To: side(t, "b", 2), Joint: side(t, "ab", 3), Until: core.ChangeJoining,
-				MaxTTL: time.Second, CallLimit: time.Second, Transport: stores, Clock: clock.Go(),
-			})
-			if a, b := r.Stores[0], r.Stores[1]; !a.Old || a.New || b.Old || !b.New || b.Foreign != tc.foreign {
-				t.Errorf("%s: stores = %+v", name, r.Stores)
-			}
-			if !r.Finished || (r.Conflict != nil) != tc.foreign || (r.Stage == core.ChangeJoining) == tc.foreign {
-				t.Errorf("%s: result = %+v", name, r)
-			}
+func TestRunStopsAtAStoreOfAThirdSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores := &fakeStores{serves: [2]core.Sets{core.SetsOf(1), core.SetsOf(9)}}
+		from, to, joint := side(t, "a", 1), side(t, "b", 2), side(t, "ab", 3)
+		r := Run(t.Context(), Config{
+			From: from, To: to, Joint: joint, Until: core.ChangeJoining, Transport: stores, Clock: clock.Go(),
+			Stores: Stores{Servers: make([]Server, 2), Sets: Sets(from, to, joint), Request: core.Request{MaxTTL: time.Second, Limit: time.Second}},
 		})
-	}
+		if a, b := r.Stores[0], r.Stores[1]; !a.Old || a.New || a.Foreign || b.Old || !b.New || !b.Foreign {
+			t.Errorf("stores = %+v", r.Stores)
+		}
+		if !r.Finished || r.Conflict == nil || stores.serves[0] != core.SetsOf(1) {
+			t.Errorf("result = %+v, and the old store serves %v", r, stores.serves[0])
+		}
+	})
 }

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,12 +10,10 @@ import (
 
 // Client is the part of a Locker that a [Follower] controls. Its methods are not called concurrently.
 type Client interface {
-	// ServedSets returns the sets that the given stores serve, in order. Stores are numbered as the
-	// members of the joint set.
-	ServedSets(ctx context.Context, stores core.Set) []core.Member
-	// MoveTo makes new operations use the set at a position, and notifies the leases.
-	MoveTo(core.Position)
-	// Announce refreshes the client's marker; see [core.MarkerPrefix].
+	// MoveTo makes new operations use the set at a position, and notifies the leases. joint is the
+	// fingerprint of the joint set.
+	MoveTo(ctx context.Context, p core.Position, joint uint64)
+	// Announce refreshes the client's marker; see [core.MarkerPrefix]. It does not block.
 	Announce(ctx context.Context)
 	// Detached reports whether the program has closed the stores to which the client could move.
 	Detached(core.Position) bool
@@ -32,23 +29,25 @@ const wakeInterval = 50 * time.Millisecond
 // goroutine only while a reading is in progress.
 type Follower struct {
 	client   Client
-	sets     core.SetChangeConfig
 	interval time.Duration
 	ctx      context.Context // canceled when the Follower has finished or is closed
 	cancel   context.CancelFunc
 	runs     sync.WaitGroup
+	stores   Stores        // belongs to the running goroutine
 	state    core.Follower // belongs to the running goroutine
 
-	mu      sync.Mutex
-	timer   *time.Timer
-	running bool
-	readAt  time.Time     // when the last reading ended
-	next    chan struct{} // closed after the next reading; nil if none is requested
+	mu       sync.Mutex
+	timer    *time.Timer
+	running  bool
+	woken    bool          // a store has rejected a request since the last reading began
+	readAt   time.Time     // when the last reading ended
+	location core.Location // of the last reading
+	next     chan struct{} // closed after the next reading; nil if none is requested
 }
 
-// NewFollower returns a Follower for a client at the given position. Call Start to begin.
-func NewFollower(client Client, sets core.SetChangeConfig, at core.Position, interval time.Duration) *Follower {
-	f := &Follower{client: client, sets: sets, interval: interval, state: core.Follower{Position: at}}
+// NewFollower returns a Follower for a client at the given location. Call Start to begin.
+func NewFollower(client Client, stores Stores, at core.Location, interval time.Duration) *Follower {
+	f := &Follower{client: client, stores: stores, interval: interval, state: core.Follower{Position: at.Position}, location: at}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -65,31 +64,44 @@ func (f *Follower) schedule() {
 	if f.timer != nil {
 		f.timer.Stop()
 	}
+	delay := f.interval
+	if f.woken {
+		delay = min(delay, wakeInterval-time.Since(f.readAt))
+	}
 	if f.Active() {
-		f.timer = time.AfterFunc(f.interval, func() { f.request() }) // ends immediately; Close stops the timer
+		f.timer = time.AfterFunc(delay, func() { f.request() }) // ends immediately; Close stops the timer
 	}
 }
 
 // Active reports whether the client may still move.
 func (f *Follower) Active() bool { return f.ctx.Err() == nil }
 
-// Wake starts a reading because a store has rejected the client's set. It does not block.
+// Wake schedules an early reading because a store has rejected the client's set. A reading that is
+// in progress may predate the rejection, so another follows it. Wake does not block.
 func (f *Follower) Wake() {
 	f.mu.Lock()
-	due := !f.running && time.Since(f.readAt) >= wakeInterval
-	f.mu.Unlock()
-	if due {
-		f.request()
+	defer f.mu.Unlock()
+	if f.woken {
+		return
+	}
+	if f.woken = true; !f.running {
+		f.schedule()
 	}
 }
 
-// Refresh returns after a reading that began after the call has been applied, or when ctx is done.
-func (f *Follower) Refresh(ctx context.Context) {
+// Refresh waits until a reading that began after the call has been applied, and returns its result.
+// If the Follower has finished, it returns the last result. If ctx is done first, the status is
+// unknown.
+func (f *Follower) Refresh(ctx context.Context) core.Location {
 	select {
 	case <-f.request():
 	case <-f.ctx.Done():
 	case <-ctx.Done():
+		return core.Location{}
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.location
 }
 
 // request requests a reading. Concurrent requests share one.
@@ -111,6 +123,7 @@ func (f *Follower) run() {
 		f.read()
 		close(done)
 		switch at := f.state.Position; {
+		case !f.Active():
 		case f.state.Done || f.client.Detached(at):
 			f.client.Finish(f.ctx)
 			f.cancel()
@@ -121,7 +134,7 @@ func (f *Follower) run() {
 }
 
 // takeRequest returns the channel of the requested reading. If there is none, it schedules the next
-// periodic reading and returns nil.
+// reading and returns nil.
 func (f *Follower) takeRequest() (done chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -130,30 +143,28 @@ func (f *Follower) takeRequest() (done chan struct{}) {
 		f.schedule()
 		return nil
 	}
-	done, f.next = f.next, nil
+	done, f.next, f.woken = f.next, nil, false
 	return done
 }
 
-// read reads the stage and moves the client. The added stores are not contacted before the change
-// has begun, because they may not exist yet.
+// read reads the stage and moves the client.
 func (f *Follower) read() {
-	before := f.state.Position
-	if before == core.PositionOld && !slices.ContainsFunc(f.client.ServedSets(f.ctx, f.sets.OldStores), f.hasBegun) {
-		return
-	}
-	members := f.client.ServedSets(f.ctx, f.sets.OldStores|f.sets.NewStores)
+	before, s := f.state.Position, &f.stores
+	r := s.poll(f.ctx, before)
 	if !f.Active() {
 		return
 	}
-	if f.state.Observe(core.ReadStage(f.sets, members)); f.state.Position != before {
-		f.client.MoveTo(f.state.Position)
+	f.state.Observe(r.Location)
+	renamed := r.Joint != s.Sets.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
+	if renamed {
+		s.Sets.Joint, s.OtherJoint = r.Joint, s.Sets.Joint
 	}
-}
-
-// hasBegun reports whether a store shows that the change has begun. A store that does not respond
-// may have been shut down after the change.
-func (f *Follower) hasBegun(m core.Member) bool {
-	return !m.Answered || m.Serves.Has(f.sets.Joint) || m.Serves.Has(f.sets.To)
+	if renamed || f.state.Position != before {
+		f.client.MoveTo(f.ctx, f.state.Position, s.Sets.Joint)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.location = r.Location
 }
 
 // Close stops the Follower and waits for the reading in progress, whose calls it cancels.

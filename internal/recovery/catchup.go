@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,9 @@ import (
 // CatchUp updates stores that missed a membership change, as determined by [core.CatchUp].
 type CatchUp struct {
 	Client *Client
+	Change *core.SetChangeConfig // nil unless the client uses a joint set
+	// IsRetired reports whether a leaf, which serves the client's set, records that set is retired.
+	IsRetired func(ctx context.Context, leaf int, set uint64) bool
 
 	mu      sync.Mutex
 	closed  bool
@@ -61,7 +65,7 @@ func (s *CatchUp) Run(ctx context.Context) {
 	before := c.ServedSets(ctx, leaves)
 	for range 3 { // update the lagging stores, then clear the marker on the others
 		now := c.ServedSets(ctx, leaves)
-		orders := core.CatchUp(met, c.Request.Set, c.Leaving, before, now)
+		orders := core.CatchUp(met, c.Request.Set, c.Leaving, before, now, s.obsolete(ctx, now, core.Strays(met, c.Request.Set, s.Change, now)))
 		var lagging []Store
 		todo := map[string]*core.ServeOrder{}
 		for i := range orders {
@@ -77,6 +81,26 @@ func (s *CatchUp) Run(ctx context.Context) {
 		})
 		before = now
 	}
+}
+
+// obsolete returns the strays that serve a retired set. A store of an unrelated deployment is never
+// among them.
+func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays core.Set) (stores core.Set) {
+	own := s.Client.Request.Set
+	retired := func(set uint64) bool {
+		for leaf, m := range members {
+			if m.Serves.Has(own) && s.IsRetired(ctx, leaf, set) {
+				return true
+			}
+		}
+		return false
+	}
+	for i, m := range members {
+		if strays.Has(i) && slices.ContainsFunc(m.Serves.Of[:m.Serves.N], retired) {
+			stores = stores.With(i)
+		}
+	}
+	return stores
 }
 
 // ServedSets returns the sets that each store serves.

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 
@@ -8,15 +9,17 @@ import (
 )
 
 func TestCatchUpMovesALaggingStoreOnlyAfterAChange(t *testing.T) {
-	const set, old = 7, 3
-	for name, tc := range map[string]struct{ others, want core.Sets }{
-		"the store missed a change":        {core.SetsOf(set, ^uint64(set)), core.SetsOf(set)},
-		"the store belongs to another set": {core.SetsOf(set), core.SetsOf(old)},
+	const set, old, retired = 7, 3, 4
+	for name, tc := range map[string]struct{ first, others, want core.Sets }{
+		"the store missed a change":        {core.SetsOf(old), core.SetsOf(set, ^uint64(set)), core.SetsOf(set)},
+		"the store belongs to another set": {core.SetsOf(old), core.SetsOf(set), core.SetsOf(old)},
+		"the store serves a retired set":   {core.SetsOf(retired), core.SetsOf(set), core.SetsOf(set)},
+		"the next change has begun":        {core.SetsOf(retired), core.SetsOf(set, 9), core.SetsOf(retired)},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
-			f.stores[0].sets, f.stores[1].sets, f.stores[2].sets = core.SetsOf(old), tc.others, tc.others
-			c := CatchUp{Client: f.Client}
+			f.stores[0].sets, f.stores[1].sets, f.stores[2].sets = tc.first, tc.others, tc.others
+			c := CatchUp{Client: f.Client, IsRetired: func(_ context.Context, _ int, set uint64) bool { return set == retired }}
 			defer c.Close()
 			c.Start()
 			synctest.Wait()

@@ -36,11 +36,12 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	}
 	targets := v.filter(func(i int) bool { return member(i) && v.voting(i) })
 	keys := s.listKeys(ctx, v)
+	hasValues := slices.ContainsFunc(keys, isUserKey)
 	check := func() error {
 		switch {
 		case !s.covers(from, v.complete):
 			return s.explain(errors.New("too few of the old stores can provide their values"), v)
-		case len(keys) == 0 || to(v.voting):
+		case !hasValues || to(v.voting):
 			return nil
 		case !to(func(i int) bool { return s.Stores[i] != nil }):
 			return ErrNoDestination

@@ -94,7 +94,7 @@ func (c *Client) readStage() {
 		}
 		c.After(0, func() {
 			f.polling = false
-			f.Observe(reading)
+			f.Observe(f.Locate(f.reading, reading.Members()))
 			c.use(c.w.cfg.Change.setAt(f.Position))
 			for _, l := range slices.Clone(c.leases) {
 				l.m.Retarget(c.Now(), f.Position)

@@ -17,6 +17,15 @@ import (
 // domains in its string.
 func (s *Set) Fingerprint(maxTTL time.Duration) uint64 { return fingerprintOf(s.Describe(), maxTTL) }
 
+// JointFingerprint is like Fingerprint for the joint set of a membership change. It covers both
+// MaxTTLs, because the shorter one limits the leases.
+func (s *Set) JointFingerprint(longer, shorter time.Duration) uint64 {
+	if longer == shorter {
+		return s.Fingerprint(longer)
+	}
+	return fingerprintOf(fmt.Sprintf("%s\nttl limit %d", s.Describe(), shorter), longer)
+}
+
 func fingerprintOf(set string, maxTTL time.Duration) uint64 {
 	sum := sha256.Sum256(fmt.Appendf(nil, "quorum set v1\n%s\nmax ttl %d", set, maxTTL))
 	return binary.BigEndian.Uint64(sum[:])

@@ -118,7 +118,7 @@ type Update struct {
 	client        *Client
 }
 
-// Prepare checks an edited configuration without affecting the Locker. next is nil if no change is
+// Prepare checks an edited configuration without applying it. next is nil if no change is
 // configured. open opens next, and is called only if that set is not open yet. Prepare contacts
 // the stores only if the sets differ from those of c.
 func (c *Client) Prepare(ctx context.Context, current, next *Spec, open func() (*Set, error)) (*Update, error) {
@@ -131,7 +131,7 @@ func (c *Client) Prepare(ctx context.Context, current, next *Spec, open func() (
 	case !current.Equal(c.Next.spec()):
 		return nil, fmt.Errorf("%w: changing %s requires a membership change (new_stores, new_max_ttl or new_strategy) or a restart",
 			quorum.ErrInvalidOption, current.difference(&c.Current.Spec))
-	case c.progress(ctx) != opened:
+	case c.follow(ctx) != c.Next:
 		return nil, fmt.Errorf("%w: the new set cannot replace the old one because the stores do not show that the change is opened; "+
 			"keep both sets until quorum change apply has succeeded", quorum.ErrInvalidOption)
 	default:
@@ -140,7 +140,7 @@ func (c *Client) Prepare(ctx context.Context, current, next *Spec, open func() (
 	if next.Equal(u.Next.spec()) {
 		return u, nil
 	}
-	if u.Next != nil && !u.Next.Equal(&u.Current.Spec) && c.progress(ctx) != notBegun {
+	if u.Next != nil && !u.Next.Equal(&u.Current.Spec) && c.mayHaveBegun(ctx) {
 		return nil, fmt.Errorf("%w: the new set cannot be changed or removed because the change may have begun; "+
 			"restore it until quorum change apply or quorum change abandon has succeeded", quorum.ErrInvalidOption)
 	}
@@ -170,42 +170,26 @@ func checkChange(ctx context.Context, from, to *Set) error {
 	return nil
 }
 
-// progress is how far a change has come, as far as it matters for editing the configuration.
-type progress uint8
-
-const (
-	underWay progress = iota // or unknown
-	notBegun                 // or abandoned
-	opened
-)
-
-// progress reads the progress of the change from Current to Next.
-func (c *Client) progress(ctx context.Context) progress {
+// mayHaveBegun reports whether the change from Current to Next may be in progress or complete.
+func (c *Client) mayHaveBegun(ctx context.Context) bool {
 	report, err := quorum.Change(ctx, c.Current.Locker, c.Next.Locker, quorum.ChangeNone)
 	if report == nil && errors.Is(err, quorum.ErrInvalidOption) {
-		return notBegun // the sets differ only in their addresses, so there is no change
+		return false // the sets differ only in their addresses, so there is no change
 	} else if report == nil || ctx.Err() != nil {
-		return underWay
+		return true
 	}
-	var begun, foreign, silent, oldSilent bool
+	var begun, silent, oldSilent bool
 	for _, s := range report.Stores {
-		mismatch := errors.Is(s.Err, quorum.ErrMismatch)
-		begun, foreign = begun || s.Stage >= quorum.ChangeJoining, foreign || mismatch && s.New
-		silent, oldSilent = silent || s.Err != nil && !mismatch, oldSilent || s.Old && s.Err != nil && !mismatch
+		unresponsive := s.Err != nil && !errors.Is(s.Err, quorum.ErrMismatch)
+		begun, silent, oldSilent = begun || s.Stage >= quorum.ChangeJoining, silent || unresponsive, oldSilent || s.Old && unresponsive
 	}
-	switch {
-	case report.Stage >= quorum.ChangeOpened:
-		return opened
-	case report.Stage == quorum.ChangeOld && !(silent && begun):
-		return notBegun
-	case report.Stage != quorum.ChangeNone:
-		return underWay
-	case foreign && c.Next.Locker.Check(ctx) == nil: // the stores serve the new set, and the next change has begun
-		return opened
-	case !begun && !oldSilent && !c.joint: // the stores are unused, or are changing to a different set
-		return notBegun
+	switch inUse := c.follow(ctx); report.Stage {
+	case quorum.ChangeOld: // after an abandon, the Locker must have returned as well
+		return silent && begun || inUse != c.Current
+	case quorum.ChangeNone: // unless the stores are unused, or are changing to a different set
+		return begun || oldSilent || c.joint || inUse == c.Next
 	}
-	return underWay
+	return true
 }
 
 // Discard closes the set that Prepare opened, if there is one.
@@ -220,7 +204,6 @@ func (u *Update) Discard(ctx context.Context) error {
 func (u *Update) Commit(ctx context.Context) {
 	c := u.client
 	if c.Next != nil && c.Next != u.Next {
-		c.follow(ctx) // a Locker that is still on the joint set would ignore the next change
 		if u.Current == c.Next {
 			c.retired = append(c.retired, c.Current)
 		} else {
@@ -229,21 +212,22 @@ func (u *Update) Commit(ctx context.Context) {
 		c.joint = false
 	}
 	if c.Current, c.Next, c.InUse = u.Current, u.Next, u.Current; c.Next != nil {
-		c.follow(ctx)
+		c.InUse = c.follow(ctx)
 	}
 }
 
-// follow makes the Locker follow the change to Next, and updates InUse.
-func (c *Client) follow(ctx context.Context) {
+// follow makes the Locker follow the change to Next, and returns the set that it uses afterwards:
+// Current, Next, or nil if it uses both or the stage is unknown.
+func (c *Client) follow(ctx context.Context) *Set {
 	result, err := quorum.DuringChange(ctx, c.Locker, c.Next.Locker)
 	switch {
 	case err != nil: // Prepare has ruled out the causes
 	case result == c.Next.Locker:
-		c.InUse = c.Next
+		return c.Next
 	case result == c.Locker:
-		c.InUse = c.Current
+		return c.Current
 	default:
-		c.InUse = nil
 		_ = result.Close(ctx) // it holds no locks and owns no stores
 	}
+	return nil
 }

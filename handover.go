@@ -1,0 +1,138 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/handover"
+)
+
+// Marshal ends the lease in this process without notifying the stores, and returns the data that
+// another process needs to continue it with [Locker.Resume]. Until then, the lock stays held for
+// at most its TTL. A later Release of this lease is a no-op.
+//
+// The result is a single line of text. Treat it as a secret, because anyone who has it can release
+// the lock. If the stores are local to this process, Marshal returns [ErrUnsupported] and the
+// lease stays held.
+func (l *Lease) Marshal() ([]byte, error) {
+	if l.isZero() {
+		return nil, l.opError("marshal", errNoLease)
+	}
+	if l.backend().set.Limits().Reach <= ReachProcess {
+		return nil, l.opError("marshal", fmt.Errorf("%w: the stores are local to this process", ErrUnsupported))
+	}
+	var h handover.Lease
+	var err error
+	l.d.Wake() // detect expiry first
+	l.d.Do(func(now clock.Instant) {
+		switch {
+		case l.cause != nil:
+			err = l.cause
+			return
+		case l.release != nil:
+			err = ErrReleased
+			return
+		case l.machine.ChangingMode():
+			err = l.opError("marshal", fmt.Errorf("%w: a promotion or demotion is in progress", ErrUnsupported))
+			return
+		}
+		q := l.machine.Quorum()
+		h = handover.Lease{
+			Key: l.Key(), Owner: l.owner().Hex(), Attempt: q.Attempt(), Token: q.Token(),
+			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()),
+		}
+		if h.Token > l.token {
+			h.Given = l.token
+		}
+		l.machine.Detach(now)
+		l.cause = ErrReleased
+		l.emit(Event{Kind: EventHandedOver, Took: now.Sub(l.started)})
+		l.answerRelease(nil)
+	})
+	if err != nil {
+		return nil, err
+	}
+	l.end(ErrReleased)
+	return handover.Encode(h)
+}
+
+// Resume continues a lease from [Lease.Marshal], in this or another process, with the same token
+// and mode. It succeeds only if a quorum confirms that the owner still holds the lock.
+//
+// It returns [ErrNotHeld] if too many stores deny that, and [ErrNoQuorum] if too few respond, in
+// which case it can be retried until the TTL expires. It accepts the options of Acquire, except
+// that TTL and Shared come from the lease. The original lease's MinHold is dropped.
+//
+// Pass the data to only one process. If two resume it, both hold the lock.
+func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
+	s, err := l.with(options)
+	s.op, s.minHold = "resume", 0
+	if err != nil {
+		return nil, l.backend().opError(s.op, "", err)
+	}
+	h, id, err := handover.Decode(data)
+	if err != nil {
+		return nil, l.backend().opError(s.op, h.Key, fmt.Errorf("%w: invalid marshaled lease: %v", ErrInvalidOption, err))
+	}
+	s.mode, s.ttl = Mode(h.Mode), h.TTL
+	var lease *Lease
+	var pending *pendingAcquire
+	err = l.onCurrentSet(ctx, func(current *backend) (err error) {
+		pending = &pendingAcquire{}
+		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
+		if pending.retry == retryMoved {
+			return pending.interruption
+		}
+		return err
+	})
+	if pending.retry == retryMoved {
+		pending.failed.reportFailure(err)
+	}
+	return lease, err
+}
+
+func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Lease, owner Owner, s *settings, pending *pendingAcquire) (*Lease, error) {
+	b, known := l.backendToResume(current, Fingerprint(h.Set))
+	if b.fingerprint != Fingerprint(h.Set) {
+		s = s.limitTTL(b.ttlLimit())
+	}
+	if err := b.checkResume(ctx, h, s, known); err != nil {
+		return nil, b.opError(s.op, h.Key, err)
+	}
+	lease, err := b.newLease(ctx, h.Key, s, owner, pending)
+	if err != nil {
+		return nil, err
+	}
+	lease.d.Do(func(now clock.Instant) {
+		lease.mode, lease.token = Mode(h.Mode), h.Given
+		lease.machine.Resume(now, h.Attempt, h.Token)
+	})
+	if won, failure := lease.awaitDecision(ctx); !won {
+		return nil, failure
+	}
+	lease.Heartbeat()
+	return lease, nil
+}
+
+// checkResume rejects a handover that cannot be resumed with the settings s. known reports whether
+// the Locker knows the set of the lease.
+func (b *backend) checkResume(ctx context.Context, h handover.Lease, s *settings, known bool) error {
+	if b.set.Limits().Reach <= ReachProcess {
+		return fmt.Errorf("%w: the stores are local to this process", ErrUnsupported)
+	}
+	if err := requireContext(ctx); err != nil {
+		return err
+	}
+	if !known {
+		return fmt.Errorf("%w: the lease belongs to set %s, but this Locker uses set %s", ErrMismatch, Fingerprint(h.Set), b.fingerprint)
+	}
+	if err := s.check(&b.backendConfig); err != nil {
+		return err
+	}
+	if err := checkKey(h.Key, b.set.Limits().MaxKey); err != nil {
+		return err
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,70 @@
+package core
+
+import "github.com/quorumlock/quorum/clock"
+
+// ChangeWork is a part of a membership change that concerns more than the stores' records, and
+// that the caller of a [SetChange] therefore performs.
+type ChangeWork uint8
+
+// The kinds of work, in the order in which they occur.
+const (
+	WorkNone ChangeWork = iota
+	// WorkInit lets the added stores vote and gives them the values, before clients need them.
+	WorkInit
+	// WorkCopy copies the values to the new set. Clients of the old set can no longer write, and
+	// clients of the new set cannot read yet.
+	WorkCopy
+	// WorkRecord records which sets the change has retired; see [Member].
+	WorkRecord
+)
+
+// Work returns the work for which the change is waiting, and the stores that it concerns. The
+// caller reports the result with WorkDone.
+func (c *SetChange) Work() (ChangeWork, Set) {
+	if c.task != taskWork {
+		return WorkNone, 0
+	}
+	return c.work, c.asked
+}
+
+// Responsive returns the stores that responded to the last survey and belong to the change. Work
+// must not wait for the others.
+func (c *SetChange) Responsive() Set { return c.all() &^ c.silent }
+
+// WorkDone resumes the change. succeeded holds the stores for which the work succeeded. Failed work
+// is requested again, unless another SetChange has done it meanwhile.
+func (c *SetChange) WorkDone(now clock.Instant, succeeded Set) {
+	switch c.work {
+	case WorkInit:
+		c.initTried, c.initialized = c.initTried|c.asked, c.initialized|succeeded
+	case WorkCopy:
+		c.copied = succeeded != 0
+	case WorkRecord:
+		c.recorded = succeeded != 0
+	}
+	c.survey(now)
+}
+
+func (c *SetChange) startWork(now clock.Instant, work ChangeWork, stores Set) {
+	c.startTask(now, taskWork, stores&^c.silent)
+	c.work, c.wakeAt = work, Never
+}
+
+// prepareAdded reports whether the added stores are ready for joint clients, and otherwise takes the
+// next step toward that. The old stores accept the joint set only afterwards, because that makes
+// clients move.
+func (c *SetChange) prepareAdded(now clock.Instant) bool {
+	responsive := c.Responsive()
+	added := responsive &^ c.cfg.OldStores
+	switch {
+	case c.moveStores(now, added, ChangeJoining):
+	case added&^c.initTried != 0:
+		c.startWork(now, WorkInit, added&^c.initTried)
+	case !c.cfg.New.Met(responsive & (c.cfg.OldStores | c.initialized)):
+		c.initTried = c.initialized
+		c.pause(now, changePause)
+	default:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,44 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
+)
+
+// A membership change records each set that it retires as a value under a reserved key. The sets
+// that a store serves cannot hold that fact: earlier releases reject any further fingerprint. As
+// values, the records are also restored after data loss and copied by later changes.
+
+const (
+	retiredPrefix    = core.MarkerPrefix + "retired:"
+	retiredRetention = 400 * 24 * time.Hour
+)
+
+func retiredKey(set uint64) string { return fmt.Sprintf("%s%016x", retiredPrefix, set) }
+
+// isUserKey reports whether a value belongs to a lock or a job.
+func isUserKey(key string) bool { return !strings.HasPrefix(key, retiredPrefix) }
+
+// Retire records in a store that a set is retired.
+func Retire(ctx context.Context, s Store, set uint64) error {
+	until := time.Now().Add(retiredRetention).Unix()
+	record := core.Value{Version: core.Version{Token: until, Seq: 1}, Text: "retired", Until: until}
+	for have := (core.Value{}); record.Compare(have.Version) > 0; {
+		a, err := s.Swap(ctx, retiredKey(set), have, record)
+		if err != nil {
+			return err
+		}
+		have = a.Value
+	}
+	return nil
+}
+
+// IsRetired reports whether a store records that a set is retired.
+func IsRetired(ctx context.Context, s Store, set uint64) (bool, error) {
+	a, err := read(ctx, s, retiredKey(set))
+	return a.Value != core.Value{}, err
+}

@@ -1,0 +1,227 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// These tests cover membership changes with stores that hang, miss a stage or lose their data.
+
+// longestPause acquires free keys until the returned function is called, which returns the longest
+// time between two successes.
+func longestPause(t *testing.T, l *quorum.Locker) (stop func() time.Duration) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	var longest time.Duration
+	running.Go(func() {
+		for n, last := 0, time.Now(); pause(ctx, 100*time.Millisecond) == nil; n++ {
+			lease, err := l.TryAcquire(t.Context(), fmt.Sprint("free ", n))
+			if longest = max(longest, time.Since(last)); err == nil {
+				_ = lease.Release(t.Context())
+				last = time.Now()
+			}
+		}
+	})
+	return func() time.Duration { cancel(); running.Wait(); return longest }
+}
+
+func TestHungStoreDoesNotDisturbAChange(t *testing.T) {
+	five := layout{stores: []int{0, 1, 2, 3, 4}}
+	for name, c := range map[string]struct {
+		old, new layout
+		hung     int
+		stages   []quorum.ChangeStage
+	}{
+		"three to five": {threeStores, five, 2, allSteps},
+		"all replaced":  {threeStores, otherStores, 2, allSteps},
+		"added store":   {threeStores, otherStores, 5, allSteps},
+		"in one call":   {five, layout{stores: []int{0, 1, 2, 3, 5}}, 4, []quorum.ChangeStage{quorum.ChangeDone}},
+		"abandoned":     {threeStores, otherStores, 2, []quorum.ChangeStage{quorum.ChangeJoined, quorum.ChangeOld}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 6, func(t *testing.T, b *bed) {
+				r := rollout{b, c.old, c.new}
+				var leases []*quorum.Lease
+				for i := range 8 { // at different phases of their renewals and readings
+					leases = append(leases, must(t, r.client(), fmt.Sprint("k", i), quorum.TTL(3*time.Second), quorum.CallLimit(time.Second)))
+					time.Sleep(130 * time.Millisecond)
+				}
+				for i := len(c.old.stores); i < 6; i++ {
+					b.memory[i].Restart(false)
+				}
+				b.settle()
+				b.hang(c.hung)
+				stop, begin := longestPause(t, r.client()), time.Now()
+				for _, stage := range c.stages {
+					r.change(stage)
+				}
+				within(t, "the change", time.Since(begin), 0, 15*time.Second+time.Duration(len(c.stages))*1100*time.Millisecond)
+				time.Sleep(5 * time.Second)
+				within(t, "the longest pause", stop(), 0, 1500*time.Millisecond)
+				for _, lease := range leases {
+					if err := lease.Err(); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestInterruptedAbandonLeavesASetThatClientsCanUse(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		lease := must(t, r.client(), "k")
+		r.advance(3*time.Second, quorum.ChangeJoined)
+		operator := b.view()
+		operator.down(0, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if _, err := quorum.Change(ctx, operator.lockerFor(r.old), operator.lockerFor(r.new), quorum.ChangeOld); err == nil {
+			t.Error("the change was abandoned without a quorum of the old set")
+		}
+		if err := lease.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestOvertakenOperatorSucceeds(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		if err := must(t, r.client(), "k").SetValue(t.Context(), "v"); err != nil {
+			t.Fatal(err)
+		}
+		slow := rollout{b.view(), r.old, r.new}
+		slow.inject(storetest.On(storetest.Verbs(storetest.VerbValue), storetest.Latency(700*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		var operators sync.WaitGroup
+		operators.Go(func() { time.Sleep(time.Second); r.advance(0, quorum.ChangeDone) })
+		slow.advance(0, quorum.ChangeDone)
+		operators.Wait()
+	})
+}
+
+func TestClientsCatchUpAfterTheOldStoresAreGone(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		cutOff := rollout{b.view(), r.old, r.new}
+		running := cutOff.client()
+		must(t, running, "used")
+		cutOff.down(0, 1, 2, 3, 4, 5)
+		r.advance(0, quorum.ChangeDone)
+		b.hang(0, 1, 2)
+		cutOff.heal(0, 1, 2, 3, 4, 5)
+		must(t, running, "running", quorum.Wait(5*time.Second))
+
+		for _, i := range r.new.stores { // the record of the change survives a rolling restart
+			b.memory[i].Restart(false)
+			for range 30 {
+				must(t, running, "k", quorum.Shared()) // requests start the recovery
+				time.Sleep(time.Second)
+			}
+			if s, err := running.Inspect(t.Context(), "k"); err != nil || s.Spare != 1 {
+				t.Fatalf("the store has not recovered: %+v, %v", s, err)
+			}
+		}
+		from, to := b.lockerFor(r.old), b.lockerFor(r.new)
+		if got, err := quorum.DuringChange(t.Context(), from, to); got != to {
+			t.Errorf("DuringChange did not return the Locker of the new set: %v", err)
+		}
+		if report, err := quorum.Change(t.Context(), from, to, quorum.ChangeNone); err != nil || report.Stage != quorum.ChangeDone {
+			t.Errorf("Change = %+v, %v, want the stage done", report, err)
+		}
+	})
+}
+
+func TestChangeCompletesWithoutTheOldStoresAfterDataLoss(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, b.lockerFor(r.old), "used")
+		r.advance(0, quorum.ChangeOpened)
+		b.memory[3].Restart(false)
+		must(t, b.lockerFor(r.new), "k") // binds the empty store to the new set
+		b.settle()
+		b.down(0, 1, 2, 5)
+		r.change(quorum.ChangeDone)
+	})
+}
+
+func TestStoreThatMissedOnlyTheLastStageDoesNotBlockTheNextChange(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: []int{0, 1, 3}}}
+		must(t, b.lockerFor(r.old), "used")
+		r.advance(0, quorum.ChangeOpened)
+		b.down(3)
+		r.change(quorum.ChangeDone)
+		b.heal(3)
+		b.down(0)
+		rollout{b, r.new, layout{stores: []int{1, 3, 4}}}.change(quorum.ChangeDone)
+	})
+}
+
+func TestEmptyStoreThatAStaleClientBoundToTheJointSetRejoins(t *testing.T) {
+	for _, end := range []quorum.ChangeStage{quorum.ChangeDone, quorum.ChangeOld} {
+		for _, by := range []string{"a client", "the next change"} {
+			t.Run(end.String()+"/"+by, func(t *testing.T) {
+				inBubble(t, 5, func(t *testing.T, b *bed) {
+					r := rollout{b, threeStores, layout{stores: []int{0, 1, 3}}}
+					must(t, b.lockerFor(r.old), "used")
+					r.advance(0, quorum.ChangeJoined)
+					stale := quorum.Request{Set: serves(t, b, 0)[0], MaxTTL: 15 * time.Second, Limit: time.Second}
+					r.advance(0, end)
+					b.memory[0].Restart(false)
+					if _, err := b.memory[0].ReadStep(t.Context(), stale); err != nil {
+						t.Fatal(err)
+					}
+					current := map[quorum.ChangeStage]layout{quorum.ChangeDone: r.new, quorum.ChangeOld: r.old}[end]
+					if by == "the next change" {
+						rollout{b, current, layout{stores: []int{0, 1, 4}}}.advance(0, quorum.ChangeDone)
+						return
+					}
+					must(t, b.lockerFor(current), "k")
+					if b.settle(); !slices.Equal(serves(t, b, 0), serves(t, b, 1)) {
+						t.Errorf("the store serves %v, and the others %v", serves(t, b, 0), serves(t, b, 1))
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestChangeRecoversAStoreThatAnOutdatedClientBound(t *testing.T) {
+	inBubble(t, 4, func(t *testing.T, b *bed) {
+		first := rollout{b, threeStores, layout{stores: []int{0, 1}}}
+		outdated := b.lockerFor(first.old)
+		must(t, outdated, "used")
+		first.advance(0, quorum.ChangeDone)
+		second := rollout{b, first.new, layout{stores: []int{0, 1, 3}}}
+		second.advance(0, quorum.ChangeJoined)
+		b.memory[0].Restart(false)
+		_ = outdated.Check(t.Context())
+		second.advance(0, quorum.ChangeDone)
+	})
+}
+
+// A mistyped address must not take a store away from another deployment.
+func TestClientsDoNotAdoptAStoreOfAnUnrelatedSet(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, b.lockerFor(r.old), "used")
+		r.advance(0, quorum.ChangeDone)
+		b.memory[3].Restart(false)
+		_, _ = b.lockerFor(layout{stores: []int{3}}).TryAcquire(t.Context(), "k")
+		l := b.lockerFor(r.new)
+		must(t, l, "k")
+		if b.settle(); !errors.Is(l.Check(t.Context()), quorum.ErrMismatch) {
+			t.Errorf("the unrelated store now serves %v", serves(t, b, 3))
+		}
+	})
+}

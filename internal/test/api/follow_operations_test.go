@@ -1,0 +1,205 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// These tests cover operations that a client makes before it has noticed a new stage.
+
+func (b *bed) allowHandovers() {
+	for _, s := range b.spoil {
+		s.Pretend(func(l *quorum.Limits) { l.Reach = quorum.ReachCluster })
+	}
+}
+
+func TestOperationsSurviveAStageThatTheClientHasNotNoticed(t *testing.T) {
+	type client struct {
+		*quorum.Locker
+		writer, reader *quorum.Lease
+	}
+	operations := map[string]func(context.Context, client) error{
+		"TryAcquire": func(ctx context.Context, c client) error { _, err := c.TryAcquire(ctx, "free"); return err },
+		"Force":      func(ctx context.Context, c client) error { _, err := c.Force(ctx, "free"); return err },
+		"Extend":     func(ctx context.Context, c client) error { return c.writer.Extend(ctx, 10*time.Second) },
+		"Demote":     func(ctx context.Context, c client) error { return c.writer.Demote(ctx) },
+		"Promote":    func(ctx context.Context, c client) error { _, err := c.reader.Promote(ctx); return err },
+		"SetValue":   func(ctx context.Context, c client) error { return c.writer.SetValue(ctx, "v") },
+		"Leader":     func(ctx context.Context, c client) error { _, err := c.Leader(ctx, "written"); return err },
+		"Check":      func(ctx context.Context, c client) error { return c.Check(ctx) },
+		"Init":       func(ctx context.Context, c client) error { return c.Init(ctx) },
+		"ForceInit":  func(ctx context.Context, c client) error { return c.ForceInit(ctx) },
+		"Inspect": func(ctx context.Context, c client) error {
+			if s, err := c.Inspect(ctx, "written"); err != nil || s.Verdict != quorum.VerdictHeld {
+				return fmt.Errorf("%+v, %v", s, err)
+			}
+			return nil
+		},
+		"List": func(ctx context.Context, c client) error {
+			if list, err := c.List(ctx, 0); err != nil || !list.Complete {
+				return fmt.Errorf("%+v, %v", list, err)
+			}
+			return nil
+		},
+		"Slots": func(ctx context.Context, c client) error {
+			slots, err := c.Slots("pool", 2)
+			if err == nil {
+				_, err = slots.TryAcquire(ctx)
+			}
+			return err
+		},
+		"Resume": func(ctx context.Context, c client) error {
+			data, err := c.writer.Marshal()
+			if err == nil {
+				_, err = c.Resume(ctx, data)
+			}
+			return err
+		},
+	}
+	for _, stages := range [][2]quorum.ChangeStage{
+		{quorum.ChangeOld, quorum.ChangeJoined}, {quorum.ChangeJoined, quorum.ChangeDone}, {quorum.ChangeJoined, quorum.ChangeOld},
+	} {
+		for name, operation := range operations {
+			t.Run(fmt.Sprintf("%v to %v/%s", stages[0], stages[1], name), func(t *testing.T) {
+				inBubble(t, 5, func(t *testing.T, b *bed) {
+					b.allowHandovers()
+					r := rollout{b, threeStores, layout{stores: []int{0, 1, 2, 3, 4}}}
+					c := client{Locker: r.client()}
+					c.writer, c.reader = must(t, c.Locker, "written"), must(t, c.Locker, "read", quorum.Shared())
+					r.advance(3300*time.Millisecond, stages[0])
+					r.advance(0, stages[1])
+					if err := operation(t.Context(), c); err != nil {
+						t.Error(err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestReleaseSucceedsIfTheOldStoresAreShutDownRightAfterTheChange(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		lease := must(t, r.client(), "k")
+		r.advance(3300*time.Millisecond, quorum.ChangeJoined)
+		r.advance(0, quorum.ChangeDone)
+		b.down(0, 1, 2)
+		if err := lease.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestWatchLeaderContinuesThroughAChange(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		must(t, l, "used")
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		var leader string
+		time.Sleep(500 * time.Millisecond)
+		go func() { ended <- l.WatchLeader(ctx, "k", func(label string) { leader = label }) }()
+		time.Sleep(700 * time.Millisecond)
+		r.advance(0, quorum.ChangeDone)
+		must(t, b.lockerFor(r.new), "k", quorum.Label("elected"))
+		time.Sleep(3 * time.Second)
+		cancel()
+		if err := <-ended; err != context.Canceled || leader != "elected" {
+			t.Errorf("WatchLeader reported %q and returned %v", leader, err)
+		}
+	})
+}
+
+func TestWaiterKeepsWaitingWhileItCannotReadTheStage(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		holder := must(t, r.client(), "k")
+		cutOff := rollout{b.view(), r.old, r.new}
+		l := cutOff.client()
+		waiter := waitInBackground(t, l, "k")
+		cutOff.down(3, 4, 5)
+		r.advance(20*time.Second, quorum.ChangeJoined)
+		if _, err := l.TryAcquire(t.Context(), "free"); !errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("TryAcquire = %v, want ErrNoQuorum", err)
+		}
+		if _, err := l.Acquire(t.Context(), "free", quorum.Wait(time.Second)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Acquire = %v, want DeadlineExceeded", err)
+		}
+		cutOff.heal(3, 4, 5)
+		if err := holder.Release(t.Context()); err != nil || <-waiter == nil {
+			t.Errorf("the waiter did not get the lock: %v", err)
+		}
+	})
+}
+
+func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, otherStores}
+		behind := r.client()
+		must(t, behind, "used")
+		r.advance(0, quorum.ChangeJoined)
+		data, err := must(t, r.client(), "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease, err := behind.Resume(t.Context(), data)
+		if time.Sleep(30 * time.Second); err != nil || lease.Err() != nil {
+			t.Errorf("Resume = %v, and the lease ended with %v", err, lease.Err())
+		}
+	})
+}
+
+// A lease cannot raise its votes while one of its requests may still arrive, so contenders must not
+// raise the counters of the added stores.
+func TestYoungLeaseMovesAlthoughAContenderWasFirst(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		holder := rollout{b.view(), r.old, r.new}
+		for _, s := range holder.spoil {
+			s.Pretend(func(l *quorum.Limits) { l.Doubles = true })
+		}
+		keys := []string{"k", "l", "m", "n", "o", "p"} // so that each store is first for some key
+		g, err := holder.client().AcquireAll(t.Context(), keys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.settle()
+		r.advance(0, quorum.ChangeJoining)
+		contender := r.client()
+		for _, key := range keys {
+			if _, err := contender.TryAcquire(t.Context(), key); !errors.Is(err, quorum.ErrHeld) {
+				t.Fatalf("TryAcquire = %v, want ErrHeld", err)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		r.advance(20*time.Second, quorum.ChangeDone)
+		if err := g.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAddedStoresVoteBeforeClientsNeedThem(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		if err := must(t, r.client(), "k").SetValue(t.Context(), "v"); err != nil {
+			t.Fatal(err)
+		}
+		for _, i := range r.new.stores {
+			b.memory[i].Restart(false)
+		}
+		operator := rollout{b.view(), r.old, r.new}
+		operator.inject(storetest.Always(storetest.Latency(400*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		stop := contend(t, r.client(), "k")
+		defer stop()
+		operator.advance(3*time.Second, quorum.ChangeJoining)
+	})
+}

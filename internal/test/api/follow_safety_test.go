@@ -1,0 +1,216 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// These tests cover the ways in which a membership change could admit a second holder.
+
+var thirdStores = layout{stores: []int{6, 7, 8}}
+
+// view returns the same stores behind separate links, so that faults can affect a single client.
+func (b *bed) view() *bed {
+	v := &bed{t: b.t, memory: b.memory}
+	for _, s := range b.spoil {
+		link := storetest.Spoil(s)
+		b.t.Cleanup(link.Close)
+		v.spoil = append(v.spoil, link)
+	}
+	return v
+}
+
+func (b *bed) inject(rule storetest.Rule, stores ...int) {
+	for _, i := range stores {
+		b.spoil[i].Set(rule)
+	}
+}
+
+func (b *bed) hang(stores ...int) { b.inject(storetest.Always(storetest.Hang()), stores...) }
+
+func (b *bed) heal(stores ...int) {
+	for _, i := range stores {
+		b.spoil[i].Set()
+	}
+}
+
+// change advances the change and tolerates stores that miss it.
+func (r rollout) change(stage quorum.ChangeStage) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Minute)
+	defer cancel()
+	if report, err := quorum.Change(ctx, r.lockerFor(r.old), r.lockerFor(r.new), stage); report == nil || report.Stage != stage {
+		r.t.Fatalf("Change to %v = %+v, %v", stage, report, err)
+	}
+}
+
+func TestNextChangeCanBeConfiguredRightAfterTheLastOne(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		must(t, l, "used")
+		r.advance(0, quorum.ChangeDone)
+		must(t, b.lockerFor(otherStores), "k")
+		next := rollout{b, otherStores, thirdStores}
+		next.follow(l)
+		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
+			t.Fatalf("TryAcquire = %v, want ErrHeld", err)
+		}
+		next.advance(3*time.Second, allSteps...)
+		must(t, l, "free", quorum.Wait(0))
+	})
+}
+
+func TestDuringChangeRejectsAnotherSetDuringAChange(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		lease := must(t, l, "k")
+		r.advance(0, quorum.ChangeJoining)
+		if _, err := quorum.DuringChange(t.Context(), l, b.lockerFor(thirdStores)); !errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("DuringChange = %v, want ErrMismatch", err)
+		}
+		r.advance(20*time.Second, quorum.ChangeDone)
+		if err := lease.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFollowerWithTheWrongNewMaxTTLIsRejected(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		with := func(maxTTL time.Duration) layout { return layout{stores: threeStores.stores, maxTTL: maxTTL} }
+		r := rollout{b, with(time.Minute), with(5 * time.Second)}
+		l := rollout{b, r.old, with(30 * time.Second)}.client()
+		lease := must(t, l, "k")
+		r.advance(0, quorum.ChangeOpened)
+		if lease.Err() == nil {
+			t.Errorf("the lease is valid for %v, but the new set allows only 5s", lease.Remaining())
+		}
+		if _, err := l.TryAcquire(t.Context(), "other"); !errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("TryAcquire = %v, want ErrMismatch", err)
+		}
+		r.follow(l)
+		must(t, l, "corrected", quorum.Wait(0))
+	})
+}
+
+// Earlier releases omit the shorter MaxTTL from the fingerprint of the joint set.
+func TestChangeOfMaxTTLThatAnEarlierReleaseBeganIsFollowed(t *testing.T) {
+	for _, end := range []quorum.ChangeStage{quorum.ChangeDone, quorum.ChangeOld} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
+			running := must(t, r.client(), "running")
+			b.settle()
+			set, err := quorum.Joint(b.set, b.set)
+			if err != nil {
+				t.Fatal(err)
+			}
+			old, joint := serves(t, b, 0), []quorum.Fingerprint{fingerprintOf(set, 15*time.Second)}
+			for _, s := range b.memory {
+				if err := s.Serve(t.Context(), b.request(""), old, joint); err != nil {
+					t.Fatal(err)
+				}
+			}
+			started := must(t, r.client(), "started")
+			time.Sleep(20 * time.Second)
+			r.advance(20*time.Second, end)
+			if err := errors.Join(running.Err(), started.Err()); err != nil {
+				t.Errorf("after %v: %v", end, err)
+			}
+		})
+	}
+}
+
+// pausingContext calls pause when an operation first checks it.
+type pausingContext struct {
+	context.Context
+	pause func()
+}
+
+func (c pausingContext) Err() error {
+	c.pause()
+	return c.Context.Err()
+}
+
+func TestExtendThatRacesAMoveRespectsTheLowerMaxTTL(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		r := rollout{b, layout{stores: threeStores.stores, maxTTL: time.Minute}, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
+		lease := must(t, r.client(), "k")
+		ctx := pausingContext{t.Context(), sync.OnceFunc(func() { r.advance(3*time.Second, quorum.ChangeJoining) })}
+		if err := lease.Extend(ctx, time.Minute); !errors.Is(err, quorum.ErrInvalidTTL) {
+			t.Errorf("Extend = %v with %v remaining, want ErrInvalidTTL", err, lease.Remaining())
+		}
+	})
+}
+
+func TestDefaultTTLIsCappedIfConfigureRacesAnAcquisition(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
+		l := r.client()
+		first := must(t, r.client(), "a")
+		acquired := make(chan error)
+		go func() {
+			g, err := l.AcquireAll(t.Context(), []string{"a", "b"})
+			if err == nil && g.Remaining() > 5*time.Second {
+				t.Errorf("the leases last for %v", g.Remaining())
+			}
+			acquired <- err
+		}()
+		b.settle()
+		r.advance(3*time.Second, allSteps...)
+		if err := errors.Join(l.Configure(quorum.TTL(4*time.Second)), first.Release(t.Context()), <-acquired); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A stage that an operator reads from some of the stores is only a lower bound.
+func TestSecondOperatorDoesNotEndAQuarantineEarly(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, r.client(), "used")
+		r.advance(time.Second, quorum.ChangeJoining)
+		b.down(2)
+		r.change(quorum.ChangeJoined)
+		b.heal(2)
+		b.memory[3].Restart(false)
+		second := rollout{b.view(), r.old, r.new}
+		second.down(1)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, _ = quorum.Change(ctx, second.lockerFor(r.old), second.lockerFor(r.new), quorum.ChangeJoining)
+		request := quorum.Request{Set: serves(t, b, 4)[0], MaxTTL: 15 * time.Second, Limit: time.Second}
+		if step, err := b.memory[3].ReadStep(t.Context(), request); err != nil || step.Quarantine == "" {
+			t.Errorf("the store that lost its data is not quarantined: %+v, %v", step, err)
+		}
+	})
+}
+
+func TestAcquireAllTakesEachKeyOnTheCurrentSet(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		first := must(t, r.client(), "a")
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		acquired := make(chan error)
+		go func() {
+			_, err := l.AcquireAll(ctx, []string{"a", "b"})
+			acquired <- err
+		}()
+		b.settle()
+		r.advance(3*time.Second, allSteps...)
+		b.down(0, 1, 2)
+		rollout{b, otherStores, thirdStores}.follow(l)
+		if err := errors.Join(first.Release(t.Context()), <-acquired); err != nil {
+			t.Error(err)
+		}
+	})
+}
