@@ -315,7 +315,8 @@ func nextStep(report *quorum.ChangeReport) string {
 	case silent:
 		return "start the unresponsive stores; if the change is done and the old stores are shut down, " + replace
 	case split:
-		return "stop the clients that know only one of the sets: both sets are in use, and their locks do not exclude each other"
+		return "both sets are in use, and their locks do not exclude each other: stop any clients that know only one set; " +
+			"if the change has not been applied yet, as after quorum init on the new stores, then run quorum change apply"
 	}
 	switch report.Stage {
 	case quorum.ChangeNone, quorum.ChangeOld:

@@ -77,6 +77,9 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 		if ctx.Err() != nil {
 			break
 		}
+		if err != nil && c.hasPassed(ctx, report.Stage) {
+			return nil
+		}
 		history.add(holders, err)
 		unmarked, moving := history.unmarked(unmarkedListings), history.moving()
 		switch {
@@ -104,6 +107,12 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 		return &advisedError{&exit.Error{Code: exit.Outage, Err: err}, "restore those stores and run quorum change apply again"}
 	}
 	return &advisedError{&exit.Error{Code: exit.Outage, Err: errors.New(stopped + " before the holders were checked")}, retry}
+}
+
+// hasPassed reports whether a concurrent run has advanced the change beyond a stage.
+func (c *setChange) hasPassed(ctx context.Context, stage quorum.ChangeStage) bool {
+	report, _ := c.stage(ctx)
+	return report != nil && report.Stage > stage
 }
 
 // servesOldSet reports whether a quorum of the stores may still serve clients of the old set. That

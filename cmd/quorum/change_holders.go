@@ -58,6 +58,9 @@ func (c *setChange) listHolders(ctx context.Context, stage quorum.ChangeStage) (
 		locker = c.between
 	}
 	list, err := locker.List(ctx, 0)
+	if err == nil && stage == quorum.ChangeOpened && !slices.ContainsFunc(list.Stores, func(s quorum.StoreStatus) bool { return s.Err == nil }) {
+		list, err = c.to.locker.List(ctx, 0) // earlier releases give a change of MaxTTL another joint set
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -114,8 +117,8 @@ func addMarkers(markers map[string]marker, status *quorum.Status) {
 
 // mayHideVotes reports whether a holder may be counting on a vote that the named store did not report.
 func mayHideVotes(status *quorum.Status, store string) bool {
-	return slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool {
-		return s.Name == store && (s.Err != nil || s.State.Quarantine)
+	return !slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool {
+		return s.Name == store && s.Err == nil && !s.State.Quarantine
 	})
 }
 
