@@ -122,7 +122,9 @@ func (l *Lease) retrySoon(now clock.Instant) {
 	}
 	var delay time.Duration
 	if l.lostRaces > 0 {
-		delay = l.pause(min(l.lostRaces, attemptsAfterMove))
+		// While the lock does not change hands, the notifications come from the rollbacks of waiters
+		// that get a vote which the holder lacks, so the delay grows with the backoff.
+		delay = l.pause(min(l.lostRaces, max(l.attempts, attemptsAfterMove)))
 	}
 	if at := now.Add(delay); at < l.retryAt {
 		l.retryAt, l.wokenAttempt = at, true

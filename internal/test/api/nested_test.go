@@ -280,3 +280,29 @@ func TestWaitersOnNestedSetsBackOffInAnOutage(t *testing.T) {
 		}
 	})
 }
+
+// Each attempt gets the votes that the holder lacks, and its rollback notifies all waiters.
+func TestWaitersOnNestedSetsBackOffIfTheHolderLacksVotes(t *testing.T) {
+	inNestedBubble(t, func(t *testing.T, b *bed) {
+		for i, s := range b.spoil {
+			if i%nodes > 0 {
+				b.holdAsContender("k", time.Minute, i)
+			}
+			s.Set(storetest.On(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRelease), storetest.Latency(time.Millisecond)))
+		}
+		const waiters, wait = 3, 10 * time.Second
+		failed := make(chan error)
+		for range waiters {
+			l := b.locker(quorum.AskOrder(quorum.AllAtOnce))
+			go func() { failed <- errorOf(l.Acquire(t.Context(), "k", quorum.Wait(wait))) }() // exits when the wait ends
+		}
+		for range waiters {
+			if err := <-failed; !errors.Is(err, quorum.ErrHeld) {
+				t.Errorf("Acquire = %v, want ErrHeld", err)
+			}
+		}
+		if got, limit := b.calls(storetest.VerbAcquire), waiters*150*len(b.spoil); got > limit {
+			t.Errorf("%d requests for votes in %v, want at most %d", got, wait, limit)
+		}
+	})
+}
