@@ -18,14 +18,17 @@ import (
 	"time"
 )
 
-// ConsulNode is a Consul server. It is not safe for concurrent use.
+// ConsulNode is a Consul server or client agent. It is not safe for concurrent use.
 type ConsulNode struct {
 	// Addr is the HTTP address, and AddrTLS the HTTPS address if [ConsulTLS] is set. Both are
 	// stable across restarts.
 	Addr, AddrTLS string
+	// Name is the node's name in the catalog.
+	Name string
 
 	process
 	dir     string // consul.json, consul.log and data/
+	gossip  string // the address at which other nodes join
 	options []ConsulOption
 }
 
@@ -56,6 +59,12 @@ func ConsulTLS(ca, cert, key string) ConsulOption {
 // s unless "session_ttl_min" is set. The test fails if the server is missing or does not start.
 func Consul(t testing.TB, options ...ConsulOption) *ConsulNode {
 	t.Helper()
+	return startConsul(t, (*ConsulNode).checkReady, options)
+}
+
+// startConsul starts a node and waits until started returns nil. A restart waits for a leader.
+func startConsul(t testing.TB, started func(*ConsulNode) error, options []ConsulOption) *ConsulNode {
+	t.Helper()
 	program := Require(t, "consul")
 	n := &ConsulNode{dir: t.TempDir(), options: options}
 	file := filepath.Join(n.dir, "consul.json")
@@ -66,25 +75,27 @@ func Consul(t testing.TB, options ...ConsulOption) *ConsulNode {
 			// Capture standard output, because Consul renames a configured log file.
 			return n.logOutput(cmd)
 		},
-		ready: n.checkReady,
+		ready: func() error { return started(n) },
 	}
 	t.Cleanup(func() { n.end(syscall.SIGKILL) })
 	n.startOnFreePort(func() { n.configure(file) })
+	n.ready = n.checkReady
 	return n
 }
 
 // configure picks ports and writes the configuration.
 func (n *ConsulNode) configure(file string) {
 	n.t.Helper()
-	port := freePort(n.t)
+	port, gossip := freePort(n.t), freePort(n.t)
+	n.Name, n.gossip = "node-"+strconv.Itoa(port), net.JoinHostPort(Host(), strconv.Itoa(gossip))
 	n.Addr = net.JoinHostPort(Host(), strconv.Itoa(port))
 	n.name = "consul on " + n.Addr
 	ports := map[string]any{
 		"http": port, "https": -1, "dns": -1, "grpc": -1, "serf_wan": -1,
-		"serf_lan": freePort(n.t), "server": freePort(n.t),
+		"serf_lan": gossip, "server": freePort(n.t),
 	}
 	config := map[string]any{
-		"node_name": "node-" + strconv.Itoa(port), "data_dir": filepath.Join(n.dir, "data"),
+		"node_name": n.Name, "data_dir": filepath.Join(n.dir, "data"),
 		"server": true, "bootstrap_expect": 1, "bind_addr": Host(), "client_addr": Host(), "ports": ports,
 		"disable_update_check": true, // avoids network access
 		"log_level":            "WARN",
@@ -120,7 +131,7 @@ func (n *ConsulNode) checkReady() error {
 	}
 	defer reply.Body.Close()
 	text, err := io.ReadAll(reply.Body)
-	denied := reply.StatusCode == http.StatusForbidden && strings.HasPrefix(string(text), "Permission denied")
+	denied := reply.StatusCode == http.StatusForbidden && strings.Contains(string(text), "Permission denied")
 	if err == nil && reply.StatusCode != http.StatusNotFound && !denied {
 		err = fmt.Errorf("not ready yet: %s: %s", reply.Status, text)
 	}
@@ -137,22 +148,8 @@ func (n *ConsulNode) RestartEmpty() {
 	n.Restart()
 }
 
-// ConsulCluster starts a cluster of Consul servers that runs until the test ends. The first
-// node bootstraps the cluster. The others serve requests when it returns, but Consul
-// promotes them to voters only some seconds later.
-func ConsulCluster(t testing.TB, size int) []*ConsulNode {
-	t.Helper()
-	var gossipPort int
-	promoteSoon := ConsulConfig("autopilot", map[string]any{"server_stabilization_time": "1ms", "last_contact_threshold": "10s"})
-	nodes := []*ConsulNode{Consul(t, promoteSoon, func(config map[string]any) {
-		gossipPort = config["ports"].(map[string]any)["serf_lan"].(int)
-	})}
-	for len(nodes) < size {
-		nodes = append(nodes, Consul(t, func(config map[string]any) {
-			delete(config, "bootstrap_expect")
-			config["retry_join"] = []string{net.JoinHostPort(Host(), strconv.Itoa(gossipPort))}
-			config["retry_interval"] = "1s"
-		}))
-	}
-	return nodes
+// Terminate stops the node with SIGTERM. A client agent then leaves the cluster.
+func (n *ConsulNode) Terminate() {
+	n.t.Helper()
+	n.end(syscall.SIGTERM)
 }
