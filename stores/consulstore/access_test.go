@@ -20,23 +20,36 @@ const management = "f2a9c6de-0b77-4f6f-8f0c-3f1b2a6c9d10"
 // except for the one named by without.
 func restrictedToken(t *testing.T, node *testserver.ConsulNode, prefix, without string) string {
 	t.Helper()
-	c, err := api.NewClient(&api.Config{Address: node.Addr, Token: management})
-	if err != nil {
-		t.Fatal(err)
-	}
 	rules := map[string]string{
 		"keys":     fmt.Sprintf(`key_prefix %q { policy = "write" }`, prefix+"/"),
 		"identity": `key "quorum-server" { policy = "write" }`,
 		"sessions": `session_prefix "" { policy = "write" }`,
+		"node":     `node "quorum-sessions" { policy = "write" }`,
 	}
 	delete(rules, without)
 	var text strings.Builder
 	for _, rule := range rules {
 		text.WriteString(rule + "\n")
 	}
+	return createToken(t, node, "without-"+without, text.String())
+}
+
+func tokenClient(t *testing.T, node *testserver.ConsulNode, token string) *api.Client {
+	t.Helper()
+	c, err := api.NewClient(&api.Config{Address: node.Addr, Token: token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// createToken creates an ACL token with a new policy.
+func createToken(t *testing.T, node *testserver.ConsulNode, name, rules string) string {
+	t.Helper()
+	c := tokenClient(t, node, management)
 	var made *api.ACLToken
 	await(t, "the server to create ACL tokens", func() bool {
-		policy, _, err := c.ACL().PolicyCreate(&api.ACLPolicy{Name: "without-" + without, Rules: text.String()}, nil)
+		policy, _, err := c.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Rules: rules}, nil)
 		if err != nil {
 			return false
 		}

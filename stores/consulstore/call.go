@@ -80,6 +80,9 @@ func (c *call) View(ctx context.Context, key string, decide decision) error {
 func (c *call) Update(ctx context.Context, key string, decide decision) error {
 	ctx, cancel := c.Bound(ctx)
 	defer cancel()
+	if c.Verb != request.Release {
+		c.retryNode(ctx)
+	}
 	c.Race = c.races.Begin(key)
 	defer func() {
 		c.keepSpare(c.unused)
@@ -203,7 +206,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 	}
 	var prepare func() error
 	switch {
-	case c.Verb == request.Extend && known && own.session.ttl >= c.Request.TTL && c.fresh(own.session):
+	case c.Verb == request.Extend && known && own.session.ttl >= c.Request.TTL && c.fresh(own.session) && !c.misplaced(own.session):
 		c.MayHaveEffect = true
 		prepare = func() error { return c.renewOwn(ctx, own.session) }
 	case c.Verb == request.Acquire && !c.waitsBehindOthers() || c.Verb == request.Extend:

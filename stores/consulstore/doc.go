@@ -16,6 +16,14 @@
 //	key_prefix "quorum/"     the locks: the configured prefix and a slash
 //	key "quorum-server"      detects two members that are the same cluster
 //	session_prefix ""        the sessions through which votes expire
+//	node "quorum-sessions"   registers the catalog node that owns the sessions
+//
+// Consul destroys the sessions of a node that leaves the cluster, so the store
+// creates its sessions on a node without an agent. Only the first registration of
+// that node needs the last rule. If the node is missing and the token cannot register
+// it, the store uses the agent's node, and [Store.Advice] reports that a lock can
+// have two holders when that agent leaves. Never deregister quorum-sessions while
+// locks are held: doing so frees all of them.
 //
 // By default an agent accepts 200 connections from one address
 // (http_max_conns_per_client). A Store has at most 65 lock requests and watches

@@ -26,6 +26,6 @@ func TestDocumentedLimits(t *testing.T) {
 		fmt.Sprintf("TTLs of %.0f s to %.0f h", want.MinTTL.Seconds(), consulstore.SessionMax.Hours()),
 		"free after twice its TTL", // TestLockOfKilledHolderExpires
 		"Acquire takes two round trips, and one when it is rejected. Extend takes one, and two when it raises the token. Release takes one", // TestRoundTrips
-		`key_prefix "quorum/"`, `key "quorum-server"`, `session_prefix ""`, // TestConformanceWithOpenerOverTLS
+		`key_prefix "quorum/"`, `key "quorum-server"`, `session_prefix ""`, `node "quorum-sessions"`, // TestConformanceWithOpenerOverTLS
 	)
 }

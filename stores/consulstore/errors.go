@@ -22,8 +22,9 @@ var rejections = []struct {
 	noEffect     bool  // the request certainly had no effect
 }{
 	{"Permission denied", "the ACL token lacks a permission; grant it policy write on key_prefix for the store's prefix, " +
-		"key \"quorum-server\" and session_prefix \"\"", nil, true},
+		`key "quorum-server", session_prefix "" and node "quorum-sessions"`, nil, true},
 	{unknownToken, "the server does not recognize the ACL token; check the token, or retry if the server has just started", nil, true},
+	{missingNode, "the session's node is not in the catalog; retry if the agent has just started", nil, true},
 	{"Invalid Session TTL", "the servers' session_ttl_min exceeds the store's MinTTL; set both to the same value", quorum.ErrInvalidTTL, true},
 	{"Consul Enterprise feature", "this server does not support namespaces or partitions; remove them from the client's configuration",
 		quorum.ErrUnsupported, true},
@@ -83,11 +84,20 @@ func denied(err error) bool {
 	return errors.As(err, &status) && status.Code == http.StatusForbidden || strings.Contains(err.Error(), "Permission denied")
 }
 
+// lacksPermission is like denied, but excludes a token that the server does not recognize, which may
+// be temporary.
+func lacksPermission(err error) bool {
+	return denied(err) && !strings.Contains(err.Error(), unknownToken)
+}
+
 // Advice implements [quorum.Adviser].
-func (s *Store) Advice() []string {
-	if !s.identityDenied.Load() {
-		return nil
+func (s *Store) Advice() (advice []string) {
+	if s.node.denied() {
+		advice = append(advice, nodeAdvice)
 	}
-	return []string{"the ACL token cannot write the key " + identityKey + ", so two stores that point to the same cluster " +
-		"are not detected; grant it policy write on key \"" + identityKey + "\""}
+	if s.identityDenied.Load() {
+		advice = append(advice, "the ACL token cannot write the key "+identityKey+", so two stores that point to the same cluster "+
+			"are not detected; grant it policy write on key \""+identityKey+"\"")
+	}
+	return advice
 }

@@ -19,6 +19,7 @@ const (
 	StepPeriod, StepMost   = core.StepPeriod, model.FollowMost
 	LockDelay              = lockDelay
 	InboxSlots             = inboxSlots
+	NodeRetry              = nodeRetry
 	MaxTurns               = maxTurns
 )
 

@@ -3,7 +3,6 @@ package consulstore
 import (
 	"context"
 	"crypto/rand"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -26,7 +25,7 @@ func (s *Store) server(ctx context.Context) (string, error) {
 		id, err = s.readIdentity(ctx)
 		return s.checkAgent(err)
 	})
-	if denied(err) && !strings.Contains(err.Error(), unknownToken) {
+	if lacksPermission(err) {
 		s.identityDenied.Store(true)
 		return "", nil
 	}

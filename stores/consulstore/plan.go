@@ -230,7 +230,7 @@ func (c *call) lockVote(p *plan, dir string, value voteValue, s *session) *api.T
 // so that a duplicated request writes only once.
 func (c *call) renewRepeated(ctx context.Context, session string, ttl time.Duration) error {
 	own, known := c.ownVote(c.Request.Key, c.Request.Owner)
-	if c.renewed != nil || !known || own.session.id != session || own.session.ttl < ttl || !c.fresh(own.session) {
+	if c.renewed != nil || !known || own.session.id != session || own.session.ttl < ttl || !c.fresh(own.session) || c.misplaced(own.session) {
 		return nil
 	}
 	c.MayHaveEffect = true

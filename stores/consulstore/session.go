@@ -22,6 +22,7 @@ type session struct {
 	// generation is that of the checkpoint at creation. A restore may bring back votes that the
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
 	generation int
+	onAgent    bool // it belongs to the agent's node; see node.go
 
 	key    string // of the vote that was released last
 	streak int    // the number of consecutive votes on key that were released
@@ -41,14 +42,11 @@ func padding(ttl time.Duration) time.Duration {
 }
 
 // create creates a session whose keys are deleted when it expires. It has no health checks, which
-// would invalidate it when the agent stops.
-func (s *Store) create(ctx context.Context, ttl time.Duration) (*session, error) {
+// could end it before its TTL.
+func (s *Store) create(ctx context.Context, ttl time.Duration) (_ *session, err error) {
 	made := &session{ttl: ttl, renewed: s.clock.Now(), generation: s.history.checkpoint().generation}
-	err := s.sessionSlots.do(ctx, func() (err error) {
-		made.id, _, err = s.client.Session().CreateNoChecks(&api.SessionEntry{
-			Name: "quorum " + s.remote.Member.Name, TTL: (ttl + padding(ttl)).String(), Behavior: api.SessionBehaviorDelete, LockDelay: lockDelay,
-		}, s.writeOptions(ctx))
-		return s.checkAgent(err)
+	made.id, made.onAgent, err = s.createSession(ctx, api.SessionEntry{
+		Name: "quorum " + s.remote.Member.Name, TTL: (ttl + padding(ttl)).String(), Behavior: api.SessionBehaviorDelete, LockDelay: lockDelay,
 	})
 	if err != nil {
 		return nil, err
@@ -113,7 +111,7 @@ func (s *Store) takeSpare(ttl time.Duration, key string) *session {
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
 	s.spares.free = slices.DeleteFunc(s.spares.free, func(of *session) bool {
-		return now.Sub(of.renewed) >= of.ttl || of.generation != generation
+		return now.Sub(of.renewed) >= of.ttl || of.generation != generation || s.misplaced(of)
 	})
 	for i, of := range slices.Backward(s.spares.free) {
 		if of.ttl == ttl && (!of.pinned || of.key == key) {

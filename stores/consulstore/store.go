@@ -37,6 +37,7 @@ type Store struct {
 
 	connections    httpconn.Tracker
 	identityDenied atomic.Bool // the ACL token may not use identityKey
+	node           nodeAccess
 	history        history
 	witnessSlot    uint8
 	predictor      predictor
@@ -167,7 +168,14 @@ func (s *Store) Release(ctx context.Context, r quorum.Request) error {
 // Inspect implements [quorum.Inspector]. A holder's Left is twice its TTL, which is about the
 // longest that its vote can last. Since is measured by the holder's clock.
 func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
-	return s.newCall(request.Inspect, &r).decider(ctx).Inspect(ctx, r)
+	c := s.newCall(request.Inspect, &r)
+	state, err := c.decider(ctx).Inspect(ctx, r)
+	if err == nil {
+		ctx, cancel := c.Bound(ctx)
+		defer cancel()
+		s.diagnoseNode(ctx)
+	}
+	return state, err
 }
 
 // ReadStep implements [quorum.HighWater]. Left is an estimate, because Consul does not report the

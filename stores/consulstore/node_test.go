@@ -1,0 +1,149 @@
+package consulstore_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/consulstore"
+)
+
+// TestLocksAndQuarantinesSurviveTheLossOfTheirAgent takes a lock and starts a quarantine through each
+// of three nodes, which then leave the catalog in different ways.
+func TestLocksAndQuarantinesSurviveTheLossOfTheirAgent(t *testing.T) {
+	t.Parallel()
+	servers := testserver.ConsulCluster(t, 3)
+	first := awaitVoters(t, servers)
+	leader, c := servers[first], client(t, servers[first].Addr)
+	stopped, removed, crashed := testserver.ConsulAgent(t, servers), testserver.ConsulAgent(t, servers), servers[(first+1)%3]
+	inCatalog := func(n *testserver.ConsulNode, want bool) {
+		acceptance.Poll(t, 3*time.Minute, "the catalog to be updated", func() bool {
+			node, _, err := c.Catalog().Node(n.Name, nil)
+			return err == nil && (node != nil) == want
+		})
+	}
+	checks := map[string]func(*testing.T){}
+	for name, node := range map[string]*testserver.ConsulNode{"stopped-agent": stopped, "removed-agent": removed, "crashed-server": crashed} {
+		inCatalog(node, true)
+		balancer := testserver.NewProxy(t, node.Addr)
+		locks, quarantined := consulstore.Prefix(name), consulstore.Prefix(name+"-quarantined")
+		holder, held := store(t, client(t, balancer.Addr), locks), longRequest("k")
+		declareNew(t, holder)
+		token := mustAcquire(t, holder, held).Token
+		_, err := store(t, client(t, node.Addr), quarantined).Acquire(t.Context(), longRequest("k"))
+		wantOutcome(t, err, quorum.OutcomeQuarantined)
+		balancer.Redirect(leader.Addr)
+		checks[name] = func(t *testing.T) {
+			inCatalog(node, false)
+			if step, err := store(t, c, quarantined).ReadStep(t.Context(), longRequest("")); err != nil || step.Left <= 0 {
+				t.Errorf("ReadStep = %+v, %v; want a quarantine with time left", step, err)
+			}
+			_, err := store(t, c, locks).Acquire(t.Context(), longRequest("k"))
+			wantOutcome(t, err, quorum.OutcomeContended)
+			await(t, "a renewal through another node", func() bool {
+				grant, err := holder.Extend(t.Context(), held)
+				return err == nil && grant.Token == token
+			})
+		}
+	}
+	stopped.Terminate()
+	removed.Stop()
+	crashed.Stop() // autopilot removes it
+	if err := c.Agent().ForceLeave(removed.Name); err != nil {
+		t.Fatal(err)
+	}
+	for name, check := range checks {
+		t.Run(name, check)
+	}
+}
+
+// voteNode returns the catalog node of the session that holds the only vote on a key.
+func voteNode(t *testing.T, c *api.Client, key string) string {
+	t.Helper()
+	votes, _, err := c.KV().List("quorum/"+consulstore.LockDir(key)+"vote/", nil)
+	if err != nil || len(votes) != 1 {
+		t.Fatalf("%d votes (%v), want 1", len(votes), err)
+	}
+	session, _, err := c.Session().Info(votes[0].Session, nil)
+	if err != nil || session == nil {
+		t.Fatalf("the vote has no session: %v", err)
+	}
+	return session.Node
+}
+
+// skewedClock is the system clock plus an offset.
+type skewedClock struct {
+	clock.Clock
+	ahead time.Duration
+}
+
+func (c skewedClock) Now() clock.Instant { return c.Clock.Now().Add(c.ahead) }
+
+func TestTokenWithoutNodePermissionWorksAndIsAdvised(t *testing.T) {
+	t.Parallel()
+	node := testserver.Consul(t, testserver.ConsulTokens(management))
+	admin, restricted := tokenClient(t, node, management), tokenClient(t, node, restrictedToken(t, node, "quorum", "node"))
+	await(t, "the server to join the catalog", func() bool {
+		entry, _, err := admin.Catalog().Node(node.Name, nil)
+		return err == nil && entry != nil
+	})
+	wantAdvice := func(s *consulstore.Store, want bool) {
+		t.Helper()
+		if got := slices.ContainsFunc(s.Advice(), func(a string) bool { return strings.Contains(a, `node "quorum-sessions"`) }); got != want {
+			t.Errorf("Advice = %q; advice about the node is wanted: %v", s.Advice(), want)
+		}
+	}
+	inspected := func(c *api.Client) *consulstore.Store { // like quorum doctor, it creates no session
+		t.Helper()
+		s := store(t, c)
+		if _, err := s.Inspect(t.Context(), longRequest("k")); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	s, held := store(t, restricted), longRequest("held")
+	declareNew(t, s)
+	mustAcquire(t, s, held)
+	cycle(t, s, "next") // leaves a spare session
+	wantAdvice(s, true)
+	wantAdvice(inspected(restricted), true)
+
+	// One client with the permission registers the node for all others.
+	wantAdvice(inspected(admin), false)
+	wantAdvice(inspected(restricted), false)
+	s.SetClock(skewedClock{clock.System(), consulstore.NodeRetry})
+	mustExtend(t, s, held)
+	mustAcquire(t, s, longRequest("next"))
+	wantAdvice(s, false)
+	for _, key := range []string{"held", "next"} {
+		if got := voteNode(t, admin, key); got != "quorum-sessions" {
+			t.Errorf("the vote on %q belongs to the node %q, want quorum-sessions", key, got)
+		}
+	}
+
+	// A token may also be limited to the sessions of its agent.
+	rules := `key_prefix "quorum" { policy = "write" } session "` + node.Name + `" { policy = "write" }`
+	s = store(t, tokenClient(t, node, createToken(t, node, "local-sessions", rules)))
+	mustAcquire(t, s, longRequest("local"))
+	wantAdvice(s, true)
+}
+
+func TestDeregisteredNodeIsRegisteredAgain(t *testing.T) {
+	s, node := fresh(t)
+	c := client(t, node.Addr)
+	mustAcquire(t, s, longRequest("before"))
+	if _, err := c.Catalog().Deregister(&api.CatalogDeregistration{Node: "quorum-sessions"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	mustAcquire(t, s, longRequest("after"))
+	if got := voteNode(t, c, "after"); got != "quorum-sessions" {
+		t.Errorf("the vote belongs to the node %q, want quorum-sessions", got)
+	}
+}
