@@ -37,7 +37,6 @@ func (l *Locker) Close(ctx context.Context) error {
 		return &OpError{Op: "close", reasons: []error{err}}
 	}
 	leases := l.leases.Close()
-	change := l.stopFollowing()
 	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Key(), b.Key()) })
 	for _, lease := range leases {
 		lease.endForClose()
@@ -53,7 +52,7 @@ func (l *Locker) Close(ctx context.Context) error {
 			errs = append(errs, ctx.Err())
 		}
 	}
-	if change != nil {
+	if change := l.stopFollowing(); change != nil { // only now, because Once may still have recorded a tick
 		change.Finish(ctx)
 	}
 	l.backend().close(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -92,6 +93,24 @@ func TestReleaseSucceedsIfTheOldStoresAreShutDownRightAfterTheChange(t *testing.
 		b.down(0, 1, 2)
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestOnceRecordsItsTickIfTheStageAdvancesDuringClose(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		var closing sync.WaitGroup
+		err := l.Once(t.Context(), "job", "1", func(ctx context.Context, _ *quorum.Lease) error {
+			closing.Go(func() { _ = l.Close(t.Context()) })
+			<-ctx.Done()
+			r.advance(0, quorum.ChangeJoined)
+			return nil
+		})
+		closing.Wait()
+		if done, _ := r.client().Ticks(t.Context(), "job"); len(done) != 1 {
+			t.Errorf("the tick was not recorded: %v", err)
 		}
 	})
 }
