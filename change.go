@@ -70,9 +70,10 @@ type ChangeStore struct {
 // returns an error and the stores remain at ChangeJoined.
 //
 // Progress is recorded only in the stores. Any process can resume an interrupted change by calling
-// Change with the same two sets, and concurrent calls are safe. A quorum of each set must respond.
-// If a store of the new set does not, the others proceed and the error names it; clients update
-// that store when it returns.
+// Change with the same two sets, and concurrent calls are safe. A quorum of each set must respond;
+// from ChangeOpened on, that of the new set is enough. A hung store delays a call by one
+// [CallLimit]. If a store of the new set does not respond, the others proceed and the error names
+// it; clients update that store when it returns. The added stores need no [Locker.Init].
 //
 // The error matches [ErrMismatch] if a store belongs to a set that is not part of this change,
 // [ErrUnsupported] if a store does not implement [Membership] and [HighWater], and both

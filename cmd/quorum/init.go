@@ -46,6 +46,9 @@ init waits for all stores to respond. If any has been used before, it changes no
 waits until a quorum can vote. It can therefore run in a startup script, on many machines
 concurrently, and before the servers are up.
 
+Do not run init on servers that are to replace or join existing stores; quorum change apply
+initializes them.
+
 --again initializes the stores even if they have been used. Use it only if no locks are
 held; otherwise two clients could hold the same lock.
 

@@ -82,7 +82,7 @@ var (
 		"If a holder crashes, or a failed acquisition cannot be rolled back, the votes that remain in the stores expire with the TTL.")
 	excuseUnacknowledged = permit("unacknowledged release", "docs/errors.md",
 		"returns an error if any store fails to acknowledge a release")
-	excuseResumeTooLate = permit("late Resume", "lease.go",
+	excuseResumeTooLate = permit("late Resume", "handover.go",
 		"Until then, the lock stays held for at most its TTL.")
 	excuseNotRecorded = permit("completion not recorded", "docs/jobs.md",
 		"If the completion still cannot be recorded, Once returns ErrNotRemembered")
