@@ -44,8 +44,9 @@ type Lease struct {
 	hasReleaseSlot bool
 	inUse          bool // a function runs under the lock, so Close must not release it; see runHolding
 
-	validUntil    atomic.Int64 // a clock.Instant; in the past once the lease has ended
-	releaseCalled atomic.Bool  // Release was called
+	validUntil    atomic.Int64  // a clock.Instant; in the past once the lease has ended
+	releaseCalled atomic.Bool   // Release was called
+	lastWrite     atomic.Uint32 // the highest sequence number of its writes of values, including failed ones
 }
 
 // pendingRequest is an extension or mode change whose caller is waiting for the result.

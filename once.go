@@ -183,7 +183,7 @@ func (c *onceCall) isOutage(err error) bool {
 func (c *onceCall) completed(ctx context.Context) bool {
 	ctx, cancel := c.limited(ctx, c.settings.wait/2)
 	defer cancel()
-	history, settled, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, 0, nil)
+	history, settled, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, nil, nil)
 	return err == nil && settled && ticks.History(history).Has(c.tick)
 }
 
@@ -192,7 +192,7 @@ func (c *onceCall) completed(ctx context.Context) bool {
 func (c *onceCall) due(ctx context.Context, lease *Lease) (bool, error) {
 	ctx, cancel := c.limited(ctx, max(c.waitLeft(), 2*c.locker.backend().callLimit(c.settings)))
 	defer cancel()
-	text, _, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, lease.Token(), func(text string) string {
+	text, _, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, lease, func(text string) string {
 		if c.settings.again {
 			return string(ticks.History(text).Without(c.tick))
 		}
@@ -222,13 +222,13 @@ func (c *onceCall) due(ctx context.Context, lease *Lease) (bool, error) {
 // updateEvicted returns the summary of the job's evicted ticks. It first adds those that this
 // tick will evict, so that a crash cannot leave a completed tick in neither value.
 func (c *onceCall) updateEvicted(ctx context.Context, lease *Lease, history ticks.History) (ticks.Evicted, error) {
-	var token int64 // zero only reads, so jobs with short histories store no summary
+	var writer *Lease // nil only reads, so jobs with short histories store no summary
 	if history.Add(c.tick).Full() {
-		token = lease.Token()
+		writer = lease
 	}
 	// The name is a digest because the key may leave no room for a longer suffix.
 	digest := sha256.Sum256([]byte(c.key))
-	text, _, err := c.locker.useValue(ctx, "once", fmt.Sprintf("evicted-%x%s", digest[:12], onceSuffix), token, func(text string) string {
+	text, _, err := c.locker.useValue(ctx, "once", fmt.Sprintf("evicted-%x%s", digest[:12], onceSuffix), writer, func(text string) string {
 		return string(ticks.Evicted(text).BeforeAdd(history, c.tick))
 	})
 	if op := (*OpError)(nil); errors.As(err, &op) {
@@ -283,7 +283,7 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	})
 	defer unlink()
 	for attempt := 1; ; attempt++ {
-		_, _, err := c.locker.useValue(lease.values, "once", c.key+onceSuffix, lease.Token(), func(text string) string {
+		_, _, err := c.locker.useValue(lease.values, "once", c.key+onceSuffix, lease, func(text string) string {
 			return string(ticks.History(text).Add(c.tick))
 		})
 		if err == nil {
@@ -309,14 +309,14 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 
 // isRecorded reports whether a quorum has recorded the tick as completed.
 func (b *backend) isRecorded(lease *Lease, tick string) bool {
-	u := b.newValueOperation(lease.Key()+onceSuffix, 0, nil)
+	u := b.newValueOperation(lease.Key()+onceSuffix, nil, nil)
 	u.Register.ReadOn()
 	return u.Run(lease.values) == nil && u.Register.Settled() && ticks.History(u.Register.Value().Text).Has(tick)
 }
 
 // Ticks returns the completed ticks in the history of a [Locker.Once] job, most recent first.
 func (l *Locker) Ticks(ctx context.Context, key string) ([]string, error) {
-	done, _, err := l.useValue(ctx, "ticks", key+onceSuffix, 0, nil)
+	done, _, err := l.useValue(ctx, "ticks", key+onceSuffix, nil, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -83,6 +83,14 @@ func NewRegister(n int, quorum func(has func(store int) bool) bool, token int64,
 	return &Register{quorum: quorum, token: token, nonce: nonce, edit: edit, cells: make([]registerCell, n)}
 }
 
+// StartAfter makes the operation write versions above seq, which is the highest [Register.Seq] of the
+// lease's earlier operations. A failed write may have reached only stores that this operation does
+// not read, and would otherwise replace this write later.
+func (r *Register) StartAfter(seq uint32) { r.seq = seq }
+
+// Seq returns the highest sequence number that the operation may have written.
+func (r *Register) Seq() uint32 { return r.seq }
+
 // Stage returns the state of the operation.
 func (r *Register) Stage() RegisterStage { return r.stage }
 

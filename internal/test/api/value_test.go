@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -428,6 +429,53 @@ func TestValuesRemainAvailableWhileAChangeRaisesTheStores(t *testing.T) {
 		}
 		if stage := <-opened; stage != quorum.ChangeOpened {
 			t.Errorf("the change stopped at %v", stage)
+		}
+	})
+}
+
+// faultyValues is a store whose value requests can be made to fail.
+type faultyValues struct {
+	*memstore.Store
+	down, readOnly atomic.Bool
+}
+
+func (s *faultyValues) SwapValue(ctx context.Context, r quorum.Request, old, put string) (string, bool, error) {
+	if s.down.Load() || s.readOnly.Load() && old != put {
+		time.Sleep(time.Millisecond) // the other stores respond first
+		return "", false, errors.New("unavailable")
+	}
+	return s.Store.SwapValue(ctx, r, old, put)
+}
+
+func TestFailedWriteDoesNotReplaceALaterValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory, _ := valueSet(t)
+		a, b, c := &faultyValues{Store: memory[0]}, &faultyValues{Store: memory[1]}, &faultyValues{Store: memory[2]}
+		ctx := t.Context()
+		locks, err := quorum.New(mustCombine(t, quorum.Consensus(), a, b, c), quorum.WithClock(clock.Go()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer locks.Close(ctx)
+		lease := must(t, locks, "import")
+
+		b.readOnly.Store(true)
+		c.down.Store(true)
+		for _, text := range []string{"row 1", "row 2"} {
+			if err := lease.SetValue(ctx, text); !errors.Is(err, quorum.ErrNoQuorum) {
+				t.Fatalf("SetValue on one store = %v, want ErrNoQuorum", err)
+			}
+		}
+		a.down.Store(true)
+		b.readOnly.Store(false)
+		c.down.Store(false)
+		if err := lease.SetValue(ctx, "row 3"); err != nil {
+			t.Fatal(err)
+		}
+		a.down.Store(false)
+		c.down.Store(true)
+		if got, err := locks.Value(ctx, "import"); got != "row 3" || err != nil {
+			t.Errorf("Value = %q, %v, want the last successful write", got, err)
 		}
 	})
 }
