@@ -24,6 +24,7 @@ type EtcdNode struct {
 
 	process
 	peer, health string // addresses
+	advertised   string // the address at which other members reach peer
 	dir          string // etcd.log and data/
 	flags        []string
 }
@@ -89,6 +90,7 @@ func newEtcd(t testing.TB, program string, options []EtcdOption) *EtcdNode {
 	for _, addr := range []*string{&n.Addr, &n.peer, &n.health} {
 		*addr = net.JoinHostPort(Host(), strconv.Itoa(freePort(t)))
 	}
+	n.advertised = n.peer
 	for _, option := range options {
 		option(n)
 	}
@@ -105,7 +107,7 @@ func newEtcd(t testing.TB, program string, options []EtcdOption) *EtcdNode {
 func startEtcd(nodes []*EtcdNode) error {
 	var peers []string
 	for _, n := range nodes {
-		peers = append(peers, n.peer+"=http://"+n.peer)
+		peers = append(peers, n.peer+"=http://"+n.advertised)
 	}
 	for _, n := range nodes {
 		scheme := "http://"
@@ -115,7 +117,7 @@ func startEtcd(nodes []*EtcdNode) error {
 		n.flags = append([]string{
 			"--name=" + n.peer, "--data-dir=" + filepath.Join(n.dir, "data"),
 			"--initial-cluster=" + strings.Join(peers, ","), "--initial-cluster-token=" + nodes[0].peer,
-			"--listen-peer-urls=http://" + n.peer, "--initial-advertise-peer-urls=http://" + n.peer,
+			"--listen-peer-urls=http://" + n.peer, "--initial-advertise-peer-urls=http://" + n.advertised,
 			"--listen-client-urls=" + scheme + n.Addr, "--advertise-client-urls=" + scheme + n.Addr,
 			"--listen-metrics-urls=http://" + n.health,
 			"--log-outputs=" + n.log, "--log-level=error", "--unsafe-no-fsync",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum/internal/modelstore"
@@ -56,11 +57,14 @@ func (s *Store) loadAdvice() {
 // statusAdvice returns the advice for the status of one member. Versions 3.6.0 to 3.6.11 show the
 // status only to the root role, so for other users it can check only compaction.
 func (s *Store) statusAdvice(ctx context.Context) []string {
-	status, err := etcdserverpb.NewMaintenanceClient(s.client().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
+	status, err := repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.StatusResponse, error) {
+		status, err := etcdserverpb.NewMaintenanceClient(s.client().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
+		return status, rpctypes.Error(err)
+	})
 	if err == nil {
 		return append(adviceOf(status), s.compactionAdvice(ctx, status.Header.GetRevision())...)
 	}
-	reply, err := s.client().Get(ctx, s.recordKey(), clientv3.WithCountOnly())
+	reply, err := s.get(ctx, s.recordKey(), clientv3.WithCountOnly())
 	if err != nil {
 		return nil
 	}
@@ -81,7 +85,7 @@ func (s *Store) compactionAdvice(ctx context.Context, revision int64) []string {
 		return nil
 	}
 	probe := max(revision-maxRetained, 1)
-	if _, err := s.client().Get(ctx, s.recordKey(), clientv3.WithRev(probe), clientv3.WithCountOnly()); err != nil {
+	if _, err := s.get(ctx, s.recordKey(), clientv3.WithRev(probe), clientv3.WithCountOnly()); err != nil {
 		return nil
 	}
 	return []string{fmt.Sprintf("at least %d revisions have not been compacted, so the database grows and contended locks slow down; "+

@@ -295,7 +295,7 @@ func (c *call) send(ctx context.Context, p *plan, l planLeases) (reply *clientv3
 	}()
 	reply, err = c.sendTxn(ctx, p, l)
 	if err != nil || !reply.Succeeded {
-		cancel(errRenewalUnneeded)
+		cancel(errUnneeded)
 	}
 	<-renewed
 	return reply, renewal, err
@@ -315,11 +315,23 @@ func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (*clientv3.Tx
 	if !p.before.uncontended || len(writes) == 0 {
 		t.otherwise = c.reads(p.req.Key)
 	}
-	if len(writes) == 0 || p.record != nil || p.req.Mode == core.Shared {
+	batched := len(writes) > 0 && p.record == nil && p.req.Mode != core.Shared
+	send := func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		if batched {
+			return c.transactBatched(ctx, c.id.key, t)
+		}
 		return c.transact(ctx, t)
 	}
-	return c.transactBatched(ctx, p.req.Key, t)
+	if p.commitsAtMostOnce() {
+		return hedge(ctx, c.Store, func(reply *clientv3.TxnResponse) bool { return reply.Succeeded }, send)
+	}
+	return send(ctx)
 }
+
+// commitsAtMostOnce reports whether the transaction of p invalidates its own compares for good, so that
+// a delayed copy has no effect. A writer's acquisition advances the counter that it compares, and its
+// release deletes the vote that it compares. Readers and waiters can restore an earlier state.
+func (p *plan) commitsAtMostOnce() bool { return p.count != "" && p.req.Mode == core.Exclusive }
 
 // remember completes the response from the transaction's result, and saves the state
 // for the owner's next request.

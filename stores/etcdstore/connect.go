@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -33,9 +34,10 @@ type openedClient struct {
 
 // clientAttempt is one attempt to create a client, shared by all calls.
 type clientAttempt struct {
-	done   chan struct{} // closed once the other fields are set
-	client *clientv3.Client
-	err    error
+	members int
+	done    chan struct{} // closed once client and err are set
+	client  *clientv3.Client
+	err     error
 }
 
 func newOpenedClient(config clientv3.Config) *openedClient {
@@ -55,7 +57,7 @@ func (o *openedClient) get(ctx context.Context) (*clientv3.Client, error) {
 	}
 	made := o.made
 	if made == nil {
-		made = &clientAttempt{done: make(chan struct{})}
+		made = &clientAttempt{members: len(o.config.Endpoints), done: make(chan struct{})}
 		o.made = made
 		go o.make(made) // ends when the server responds, after 2 s, or on Close
 	}
@@ -82,14 +84,19 @@ func (o *openedClient) make(made *clientAttempt) {
 }
 
 // failFast makes the initial authentication fail as soon as no server is reachable. The client
-// would otherwise wait for its DialTimeout and hide the cause.
+// would otherwise wait for its DialTimeout and hide the cause. It also skips members that have no
+// leader, which the client does not.
 func (m *clientAttempt) failFast(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
 	select {
 	case <-m.done:
 		return next(ctx, method, req, reply, c, options...)
 	default:
 	}
-	err := next(ctx, method, req, reply, c, append(options, grpc.WaitForReady(false))...)
+	var err error // as gRPC returned it, which the client's interceptor expects
+	_, _ = retryRejected(ctx, m.members, func(ctx context.Context) (any, error) {
+		err = next(ctx, method, req, reply, c, append(options, grpc.WaitForReady(false))...)
+		return nil, rpctypes.Error(err)
+	})
 	if why := unreachable(err); why != nil {
 		return why
 	}

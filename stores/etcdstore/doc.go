@@ -56,9 +56,14 @@
 //
 // Waiters are served in arrival order, and watches notify them of their turn.
 //
-// After a request times out, the store makes the client reconnect by resetting its
-// endpoints, at most once every five seconds. Other requests on the client are not affected.
-// Silent watches are probed after 10 to 15 seconds.
+// A request that a member rejects because it has no leader is repeated on the next endpoint.
+// If a member fails or has not responded within a fifth of the call timeout, the store also
+// repeats reads, renewals, and the acquisition and release of an exclusive lock. Other writes
+// are not repeated, because a delayed copy could take effect a second time.
+//
+// After a request times out or a later copy overtakes it, the store makes the client reconnect
+// by resetting its endpoints, at most once every five seconds. Other requests on the client are
+// not affected. Silent watches are probed after 10 to 15 seconds.
 //
 // # Stored keys
 //

@@ -28,11 +28,14 @@ const maxTTL, briefMaxTTL = time.Minute, 2 * time.Second
 // client returns a default client that is closed when the test ends.
 func client(t testing.TB, nodes ...*testserver.EtcdNode) *clientv3.Client {
 	t.Helper()
-	var config clientv3.Config
+	return clientOf(t, clientv3.Config{Endpoints: endpoints(nodes)})
+}
+
+func endpoints(nodes []*testserver.EtcdNode) (addrs []string) {
 	for _, n := range nodes {
-		config.Endpoints = append(config.Endpoints, n.Addr)
+		addrs = append(addrs, n.Addr)
 	}
-	return clientOf(t, config)
+	return addrs
 }
 
 func clientOf(t testing.TB, config clientv3.Config) *clientv3.Client {
@@ -126,10 +129,7 @@ func wired(t *testing.T, nodes ...*testserver.EtcdNode) (*wire, *clientv3.Client
 			t.Error("a request was not linearizable")
 		}
 	})
-	var config clientv3.Config
-	for _, n := range nodes {
-		config.Endpoints = append(config.Endpoints, n.Addr)
-	}
+	config := clientv3.Config{Endpoints: endpoints(nodes)}
 	config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(w.unary), grpc.WithChainStreamInterceptor(w.stream)}
 	return w, clientOf(t, config)
 }

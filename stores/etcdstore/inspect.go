@@ -80,7 +80,7 @@ func (s *Store) inspect(ctx context.Context, r *quorum.Request) (quorum.State, e
 
 // timeLeft returns the remaining TTL of a vote. It is not positive if the lease has expired.
 func (s *Store) timeLeft(ctx context.Context, vote entry) (time.Duration, error) {
-	reply, err := s.client().TimeToLive(ctx, vote.lease)
+	reply, err := s.timeToLive(ctx, vote.lease)
 	if err != nil {
 		return 0, err
 	}
@@ -110,7 +110,7 @@ func (s *Store) list(ctx context.Context, r *quorum.Request, from string) (page 
 	}
 	defer cancel()
 	prefix := s.locksPrefix()
-	reply, err := s.client().Get(ctx, prefix+from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
+	reply, err := s.get(ctx, prefix+from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
 		clientv3.WithKeysOnly(), clientv3.WithLimit(listedKeys))
 	if err != nil {
 		return page, err
@@ -151,7 +151,7 @@ func (s *Store) highestCounter(ctx context.Context, r *quorum.Request) (highest 
 	defer cancel()
 	prefix := s.locksPrefix()
 	for from := prefix; ; {
-		page, err := s.client().Get(ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithLimit(counterPage))
+		page, err := s.get(ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithLimit(counterPage))
 		if err != nil {
 			return 0, err
 		}

@@ -3,7 +3,9 @@ package etcdstore
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -138,7 +140,9 @@ func (m *leases) takeSpare(seconds int64, now time.Time) (lease, bool) {
 // grantLease requests a lease with at least the given TTL.
 func (s *Store) grantLease(ctx context.Context, seconds int64) (lease, error) {
 	renewed := time.Now()
-	reply, err := s.client().Grant(ctx, seconds)
+	reply, err := repeatable(ctx, s, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
+		return s.client().Grant(ctx, seconds) // a surplus lease has no keys and expires
+	})
 	if err != nil {
 		return lease{}, err
 	}
@@ -154,34 +158,49 @@ const (
 	maxIdleStreams    = 256
 )
 
-// renewLease renews a lease. It prefers a pooled stream, because opening one costs
-// more than the renewal and repeats the password check. If that fails, it falls back
-// to the etcd client, which retries and re-authenticates.
+// renewLease renews a lease through any member that can serve the request.
 func (s *Store) renewLease(ctx context.Context, id clientv3.LeaseID) error {
+	var sent atomic.Bool
+	alive, err := hedge(ctx, s, anyResponse, func(ctx context.Context) (bool, error) {
+		if sent.Swap(true) {
+			s.streams.discard() // they may lead to the same slow member
+		}
+		return retryRejected(ctx, s.endpointCount(), func(ctx context.Context) (bool, error) { return s.renewOnce(ctx, id) })
+	})
+	if err == nil && !alive {
+		return rpctypes.ErrLeaseNotFound
+	}
+	return err
+}
+
+// renewOnce renews a lease and reports whether it still exists. It prefers a pooled stream, because
+// opening one costs more than the renewal and repeats the password check. If that fails, it falls
+// back to the etcd client, which retries and re-authenticates.
+func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool, err error) {
 	stream := s.streams.take(s.client(), s.reconnected.Load())
 	ttl, err := stream.renew(ctx, s.client(), id)
 	if err == nil {
 		s.streams.put(stream)
-		if ttl <= 0 {
-			return rpctypes.ErrLeaseNotFound
-		}
-		return nil
+		return ttl > 0, nil
 	}
 	stream.cancel()
-	if !errors.Is(context.Cause(ctx), errRenewalUnneeded) {
+	if err = rpctypes.Error(err); errors.Is(err, rpctypes.ErrNoLeader) {
+		return false, err
+	}
+	if !errors.Is(context.Cause(ctx), errUnneeded) {
 		s.streams.discard() // the others may lead to the same failed member
 	}
 	for try := 1; ctx.Err() == nil; try++ {
 		_, err := s.client().KeepAliveOnce(ctx, id)
-		if try == renewTries || !errors.Is(err, rpctypes.ErrInvalidAuthToken) {
-			return err
+		switch {
+		case errors.Is(err, rpctypes.ErrLeaseNotFound):
+			return false, nil
+		case try == renewTries || !errors.Is(err, rpctypes.ErrInvalidAuthToken) && !errors.Is(err, io.EOF): // EOF hides why a stream was rejected
+			return err == nil, err
 		}
 	}
-	return ctx.Err()
+	return false, ctx.Err()
 }
-
-// errRenewalUnneeded is the cause of a cancellation that implies no server failure.
-var errRenewalUnneeded = errors.New("the renewal is no longer needed")
 
 // keepAliveStream carries one renewal at a time. The server handles the requests of
 // a stream in order, and an expired lease blocks it for up to half a second.
@@ -203,7 +222,8 @@ func (k *keepAliveStream) renew(ctx context.Context, client *clientv3.Client, id
 			return 0, err
 		}
 	}
-	if err := k.rpc.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}); err != nil {
+	// If the server has ended the stream, Send returns io.EOF and Recv returns the reason.
+	if err := k.rpc.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}); err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
 	reply, err := k.rpc.Recv()

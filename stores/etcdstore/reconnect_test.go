@@ -15,8 +15,8 @@ import (
 )
 
 func TestConcurrentReconnectsKeepEndpointsOfSharedClient(t *testing.T) {
-	endpoints := []string{testserver.Closed(t), "http://" + testserver.Closed(t)}
-	c := clientOf(t, clientv3.Config{Endpoints: endpoints})
+	want := []string{testserver.Closed(t), "http://" + testserver.Closed(t)}
+	c := clientOf(t, clientv3.Config{Endpoints: want})
 	c.ActiveConnection().Connect()
 	var all sync.WaitGroup
 	for i := range 4 {
@@ -28,8 +28,8 @@ func TestConcurrentReconnectsKeepEndpointsOfSharedClient(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if got := c.Endpoints(); !slices.Equal(got, endpoints) {
-		t.Errorf("endpoints = %q, want %q", got, endpoints)
+	if got := c.Endpoints(); !slices.Equal(got, want) {
+		t.Errorf("endpoints = %q, want %q", got, want)
 	}
 }
 

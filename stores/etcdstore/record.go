@@ -92,7 +92,7 @@ func (s *Store) quarantineLeft(ctx context.Context, p *plan) {
 	if p.response.Outcome != core.Quarantined && p.response.Step.Quarantine == "" {
 		return
 	}
-	reply, err := s.client().TimeToLive(ctx, clientv3.LeaseID(p.before.quarantine))
+	reply, err := s.timeToLive(ctx, clientv3.LeaseID(p.before.quarantine))
 	if err == nil { // otherwise the response keeps MaxTTL as an upper bound
 		p.response.Left = min(p.response.Left, time.Duration(max(reply.TTL, 0)+1)*time.Second)
 	}
@@ -114,7 +114,7 @@ func (s *Store) overdue(ctx context.Context, r recordState, maxTTL, limit time.D
 	}
 	defer cancel()
 	key := s.stopwatchKey()
-	found, err := s.client().Get(ctx, key)
+	found, err := s.get(ctx, key)
 	if err != nil {
 		return 0
 	}
@@ -125,7 +125,7 @@ func (s *Store) overdue(ctx context.Context, r recordState, maxTTL, limit time.D
 			if !r.quarantineOver {
 				return 0
 			}
-			l, err := s.client().TimeToLive(ctx, clientv3.LeaseID(kv.Lease))
+			l, err := s.timeToLive(ctx, clientv3.LeaseID(kv.Lease))
 			if err != nil {
 				return 0
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/quorumlock/quorum"
@@ -39,6 +40,7 @@ type Store struct {
 	predictor predictor
 	batcher   batch.Batcher[txn, *clientv3.TxnResponse]
 	streams   streamPool
+	hedges    *semaphore.Weighted // see maxHedges
 	scopes    scopes
 	advice    advice
 
@@ -92,6 +94,7 @@ func newStore(name string, options []Option) (*Store, error) {
 		member: request.Member{Kind: "etcd", Name: name}, prefix: defaultPrefix,
 		now:     func() model.Time { return model.Time(time.Now().UnixMicro()) },
 		leases:  leases{votes: map[voteID]*ownVote{}},
+		hedges:  semaphore.NewWeighted(maxHedges),
 		scopes:  scopes{watched: map[string]*watchedLock{}},
 		history: history{latest: checkpoint{epoch: make(chan struct{})}},
 	}

@@ -98,7 +98,7 @@ func (w *sweeper) sweepPage(ctx context.Context, size int64) (next int64, ok boo
 		}
 		at.step = step
 	}
-	page, err := s.client().Get(ctx, w.prefix+at.last+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(w.prefix)), clientv3.WithLimit(size))
+	page, err := s.get(ctx, w.prefix+at.last+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(w.prefix)), clientv3.WithLimit(size))
 	if err != nil {
 		return 0, false
 	}

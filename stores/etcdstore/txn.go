@@ -174,10 +174,23 @@ type txn struct {
 
 func (t txn) op() clientv3.Op { return clientv3.OpTxn(t.compares, t.then, t.otherwise) }
 
+func (t txn) readOnly() bool {
+	writes := func(op clientv3.Op) bool { return !op.IsGet() }
+	return !slices.ContainsFunc(t.then, writes) && !slices.ContainsFunc(t.otherwise, writes)
+}
+
 // transact sends one transaction and checks its revision for data loss. All writes
 // must use it, because an unchecked write would raise the revision and could hide a
 // restored backup.
 func (s *Store) transact(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
+	send := func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.transactOnce(ctx, t) }
+	if t.readOnly() {
+		return repeatable(ctx, s, send)
+	}
+	return retryRejected(ctx, s.endpointCount(), send)
+}
+
+func (s *Store) transactOnce(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
 	known := s.history.checkpoint()
 	reply, err := s.client().Txn(ctx).If(t.compares...).Then(t.then...).Else(t.otherwise...).Commit()
 	if err != nil {

@@ -71,7 +71,7 @@ func (s *Store) ListValues(ctx context.Context, r quorum.Request, from string) (
 // valuesFrom reads lock values, starting at the escaped name from.
 func (s *Store) valuesFrom(ctx context.Context, from string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
 	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(s.valuesPrefix()))
-	return s.client().Get(ctx, s.valuesPrefix()+from, append(options, end)...)
+	return s.get(ctx, s.valuesPrefix()+from, append(options, end)...)
 }
 
 // valueServer adapts a Store for [modelstore.Texts].

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
@@ -55,11 +56,24 @@ func (s *Store) watch(ctx context.Context, r *quorum.Request, notify func(quorum
 		if errors.Is(err, errSilent) {
 			s.reconnect(sub.connected)
 		}
+		if streamRejected(err) && !w.started && w.retries < watchRetries*s.endpointCount() {
+			w.retries++
+			sub.cancel()
+			time.Sleep(minLeaderPause)
+			continue
+		}
 		if err != nil {
 			return explain(err)
 		}
 		previous = sub
 	}
+}
+
+// streamRejected reports whether a watch might succeed on a new stream, which has a new auth token and
+// may lead to another member. A member rejects a token until it has applied the login. The server reports
+// that only as text.
+func streamRejected(err error) bool {
+	return errors.Is(err, rpctypes.ErrNoLeader) || err != nil && strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error())
 }
 
 const (
@@ -73,6 +87,8 @@ const (
 	widenAfter = 500 * time.Millisecond
 	// recheckAfter is when a waiter polls after its predecessor has left the queue.
 	recheckAfter = 100 * time.Millisecond
+	// watchRetries is how often, per endpoint, a new watch is repeated on another stream.
+	watchRetries = 4
 )
 
 var (
@@ -90,6 +106,7 @@ type watcher struct {
 	notify    func(quorum.Wake)
 	known     checkpoint
 	started   bool
+	retries   int // see streamRejected
 }
 
 // subscription is the etcd watches for one scope.
@@ -108,8 +125,9 @@ func (w *watcher) subscribe(ctx context.Context) (*subscription, error) {
 	sub := &subscription{connected: w.reconnected.Load()}
 	w.scopes.with(w.name, func(l *watchedLock) { sub.scope, sub.changed = l.scope, l.changed })
 	// Watches with the same metadata share a stream. After a reconnection, new watches
-	// must not join the stream on the dead connection.
-	ctx = metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "quorum-connected", strconv.FormatInt(sub.connected, 36))
+	// must not join the stream on the dead connection, nor a retry the stream that rejected it.
+	ctx = metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx),
+		"quorum-connected", strconv.FormatInt(sub.connected, 36), "quorum-retry", strconv.Itoa(w.retries))
 	sub.ctx, sub.cancel = context.WithCancel(ctx)
 	timeout := time.AfterFunc(watchQuiet, sub.cancel) // ends without blocking
 	if sub.narrow() {

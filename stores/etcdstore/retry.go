@@ -1,0 +1,169 @@
+package etcdstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// The etcd client sends requests to its endpoints in turn, so a repeated request normally reaches
+// another member. The store cannot choose the member: separate connections would bypass wrappers,
+// such as a namespace, that the application has installed in its client.
+
+// sender sends a request once. It must return promptly when its context is done.
+type sender[R any] func(context.Context) (R, error)
+
+// The pauses between rounds of attempts while no member has a leader.
+const (
+	minLeaderPause = 10 * time.Millisecond
+	maxLeaderPause = 200 * time.Millisecond
+)
+
+// retryRejected repeats a request that a member rejects because it has no leader or has fallen behind.
+// This is safe for every request, because the member has not executed it. It waits for a leader until
+// ctx is done, but tries overloaded members only once each.
+func retryRejected[R any](ctx context.Context, members int, send sender[R]) (R, error) {
+	ctx = clientv3.WithRequireLeader(ctx) // otherwise a member without a leader does not respond
+	for try, pause := 1, minLeaderPause; ; try++ {
+		reply, err := send(ctx)
+		overloaded := errors.Is(err, rpctypes.ErrTooManyRequests)
+		if !overloaded && !errors.Is(err, rpctypes.ErrNoLeader) {
+			return reply, err
+		}
+		if try%max(members, 1) != 0 {
+			continue
+		}
+		if overloaded {
+			return reply, err
+		}
+		select {
+		case <-ctx.Done():
+			return reply, err
+		case <-time.After(pause):
+			pause = min(2*pause, maxLeaderPause)
+		}
+	}
+}
+
+func (s *Store) endpointCount() int { return len(s.client().Endpoints()) }
+
+const (
+	// maxCopies is how often hedge sends one request at most.
+	maxCopies = 6
+	// maxHedges limits a store's additional copies in flight, so that they add little load to a
+	// cluster in which every member is slow.
+	maxHedges = 32
+	// minHedgeDelay avoids copies of a request that is about to time out.
+	minHedgeDelay = 20 * time.Millisecond
+)
+
+// errUnneeded is the cause of a cancellation that implies no server failure.
+var errUnneeded = errors.New("the response is no longer needed")
+
+// hedge sends further copies of a request if a member fails or has not responded within a fifth of
+// the remaining time. Any copy may be executed, even after hedge has returned.
+//
+// It returns the first response that final accepts. Otherwise it waits for all copies, and an unknown
+// outcome takes precedence, since one copy may have been rejected because another was executed.
+func hedge[R any](ctx context.Context, s *Store, final func(R) bool, send sender[R]) (R, error) {
+	deadline, bounded := ctx.Deadline()
+	if !bounded || s.endpointCount() < 2 {
+		return send(ctx)
+	}
+	type result struct {
+		reply R
+		err   error
+		first bool
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(errUnneeded)
+	connected, results := s.reconnected.Load(), make(chan result, maxCopies)
+	go func() { // ends with the response, or when hedge returns
+		reply, err := send(ctx)
+		results <- result{reply, err, true}
+	}()
+	pending, copiesLeft, firstPending := 1, maxCopies-1, true
+	sendCopy := func() {
+		if copiesLeft == 0 || ctx.Err() != nil || !s.hedges.TryAcquire(1) {
+			return
+		}
+		pending, copiesLeft = pending+1, copiesLeft-1
+		go func() { // ends with the response, or when hedge returns
+			reply, err := send(ctx)
+			s.hedges.Release(1)
+			results <- result{reply, err, false}
+		}()
+	}
+	delay := max(time.Until(deadline)/5, minHedgeDelay)
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
+	var last result
+	var unknown error
+	for pending > 0 {
+		select {
+		case <-timer.C:
+			sendCopy()
+			timer.Reset(delay / 2)
+			continue
+		case last = <-results:
+			pending, firstPending = pending-1, firstPending && !last.first
+		}
+		switch {
+		case last.err == nil && final(last.reply):
+			if firstPending { // its member may be frozen, and no timeout will reveal that
+				s.reconnect(connected)
+			}
+			return last.reply, nil
+		case last.err == nil || rejected(last.err):
+			copiesLeft = 0
+		default:
+			if unknown = cmp.Or(unknown, last.err); memberFailed(last.err) {
+				sendCopy()
+			}
+		}
+	}
+	if unknown != nil {
+		var none R
+		return none, unknown
+	}
+	return last.reply, last.err
+}
+
+// anyResponse is the final argument of hedge for requests that can be executed repeatedly.
+func anyResponse[R any](R) bool { return true }
+
+// repeatable sends a request that can be executed repeatedly, until a member serves it.
+func repeatable[R any](ctx context.Context, s *Store, send sender[R]) (R, error) {
+	return hedge(ctx, s, anyResponse, func(ctx context.Context) (R, error) {
+		return retryRejected(ctx, s.endpointCount(), send)
+	})
+}
+
+// memberFailed reports whether another member might succeed after err, which is the case after a
+// lost connection, a shutdown or a change of leader.
+func memberFailed(err error) bool {
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return known.Code() == codes.Unavailable
+	}
+	return status.Code(err) == codes.Unavailable
+}
+
+// get reads keys.
+func (s *Store) get(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return repeatable(ctx, s, func(ctx context.Context) (*clientv3.GetResponse, error) {
+		return s.client().Get(ctx, key, options...)
+	})
+}
+
+// timeToLive reads the remaining TTL of a lease.
+func (s *Store) timeToLive(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseTimeToLiveResponse, error) {
+	return repeatable(ctx, s, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return s.client().TimeToLive(ctx, id)
+	})
+}
