@@ -125,6 +125,16 @@ func TestExpiredAuthTokenIsRenewed(t *testing.T) {
 	mustAcquire(t, s, other)
 }
 
+// A stream keeps the auth token with which it was opened, so it rejects new watches once that has expired.
+func TestWatchStartsAfterAuthTokenOfStreamExpires(t *testing.T) {
+	t.Parallel()
+	_, c := guarded(t)
+	s := store(t, c)
+	watching(t, s, newRequest("first", owner()))
+	<-time.After(4 * time.Second)
+	watching(t, s, newRequest("second", owner()))
+}
+
 // The user has only the permissions that the package documentation lists.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
