@@ -17,29 +17,30 @@ import (
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
-// The server requires client certificates.
+// The members require client certificates.
 func TestConformanceOverTLS(t *testing.T) {
 	c := testserver.NewCertificates(t)
-	node := testserver.Etcd(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
+	nodes := cluster(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
+	hosts := hostList(nodes)
 	files := func(ca string, client testserver.KeyPair) string {
 		return "?name=a&prefix=dsn&cacert=" + ca + "&cert=" + client.Cert + "&key=" + client.Key
 	}
 	plain := testserver.Etcd(t)
 	acceptance.Secured{
 		Opener: etcdstore.Opener(),
-		Good:   "etcds://" + node.Addr + files(c.CA, c.Client),
+		Good:   "etcds://" + hosts + files(c.CA, c.Client),
 		Bad: map[string]string{
-			"etcds://" + node.Addr + files(c.OtherCA, c.Client):  "the client does not trust the authority",
-			"etcds://" + node.Addr + "?name=a&cacert=" + c.CA:    "client certificate", // the client may see only a closed connection
-			"etcds://" + node.Addr + files(c.CA, c.Expired):      "certificate",
-			"etcd://" + node.Addr + "?name=a":                    "does it speak TLS on this port?",
-			"etcd://user:password@" + node.Addr + "?name=a":      "does it speak TLS on this port?",
+			"etcds://" + hosts + files(c.OtherCA, c.Client):      "the client does not trust the authority",
+			"etcds://" + hosts + "?name=a&cacert=" + c.CA:        "client certificate", // the client may see only a closed connection
+			"etcds://" + hosts + files(c.CA, c.Expired):          "certificate",
+			"etcd://" + hosts + "?name=a":                        "does it speak TLS on this port?",
+			"etcd://user:password@" + hosts + "?name=a":          "does it speak TLS on this port?",
 			"etcds://" + plain.Addr + files(c.CA, c.Client):      "the server does not speak TLS on this port",
 			"etcd://user:password@" + testserver.Closed(t) + "/": "connection refused",
 		},
 	}.Run(t)
 	conform(t, func() *clientv3.Client {
-		return clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, TLS: clientTLS(t, c)})
+		return clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), TLS: clientTLS(t, c)})
 	})
 }
 
@@ -79,10 +80,10 @@ func guard(t *testing.T, c *clientv3.Client, user, password string) {
 func TestClientCertificateIdentifiesUser(t *testing.T) {
 	t.Parallel()
 	c := testserver.NewCertificates(t)
-	node := testserver.Etcd(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key), testserver.EtcdFlags("--bcrypt-cost=4"))
-	guard(t, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, TLS: clientTLS(t, c)}), "client", "")
+	nodes := cluster(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key), testserver.EtcdFlags("--bcrypt-cost=4"))
+	guard(t, clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), TLS: clientTLS(t, c)}), "client", "")
 	acceptance.Everyday(t, func() quorum.Store {
-		return store(t, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, TLS: clientTLS(t, c)}))
+		return store(t, clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), TLS: clientTLS(t, c)}))
 	})
 }
 
@@ -139,7 +140,9 @@ func TestWatchStartsAfterAuthTokenOfStreamExpires(t *testing.T) {
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
 	acceptance.Documented(t, "readwrite on the keys that begin with the prefix and a slash")
-	_, c := guarded(t)
+	nodes := cluster(t, testserver.EtcdFlags("--bcrypt-cost=4"))
+	guard(t, client(t, nodes...), "worker", password)
+	c := clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), Username: "worker", Password: password})
 	acceptance.Everyday(t, func() quorum.Store { return store(t, c) })
 }
 

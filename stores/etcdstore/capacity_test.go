@@ -20,9 +20,9 @@ import (
 )
 
 func TestCapacityWithDefaultSettings(t *testing.T) {
-	node := testserver.Etcd(t, testserver.EtcdFlags("--unsafe-no-fsync=false"))
+	nodes := cluster(t, testserver.EtcdFlags("--unsafe-no-fsync=false"))
 	acceptance.Capacity{
-		Store: store(t, client(t, node)), Other: store(t, client(t, node)),
+		Store: store(t, client(t, nodes...)), Other: store(t, client(t, nodes...)),
 		Leases: soak.Pick(250, 2000), Waits: soak.Pick(40, 300),
 	}.Run(t)
 }

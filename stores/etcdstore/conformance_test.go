@@ -26,7 +26,7 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// conform runs the conformance suite in real time. The checks run in parallel on one server, under
+// conform runs the conformance suite in real time. The checks run in parallel on one cluster, under
 // separate prefixes.
 func conform(t *testing.T, clients func() *clientv3.Client) {
 	t.Helper()
@@ -69,9 +69,9 @@ func TestMain(m *testing.M) {
 // compares every response and the stored queue. Each client invalidates what the other
 // predicts and remembers. The locks run concurrently, so that their writes are batched.
 func TestFastPathsMatchModel(t *testing.T) {
-	node := testserver.Etcd(t)
-	w, c := wired(t, node)
-	plain := client(t, node)
+	nodes := cluster(t)
+	w, c := wired(t, nodes...)
+	plain := client(t, nodes...)
 	first, second := frozen(t, c), frozen(t, plain)
 	declareNew(t, first)
 	var all sync.WaitGroup

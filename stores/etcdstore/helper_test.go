@@ -31,6 +31,18 @@ func client(t testing.TB, nodes ...*testserver.EtcdNode) *clientv3.Client {
 	return clientOf(t, clientv3.Config{Endpoints: endpoints(nodes)})
 }
 
+// steadyLeader keeps a busy machine from causing elections. It raises the minimum TTL to 3 s.
+var steadyLeader = testserver.EtcdFlags("--heartbeat-interval=100", "--election-timeout=2000")
+
+// cluster starts a cluster of three members. A client of all three sends its requests to each in turn.
+func cluster(t testing.TB, options ...testserver.EtcdOption) []*testserver.EtcdNode {
+	t.Helper()
+	return testserver.EtcdCluster(t, 3, append(options, steadyLeader)...)
+}
+
+// hostList returns the addresses of the members as they appear in a DSN.
+func hostList(nodes []*testserver.EtcdNode) string { return strings.Join(endpoints(nodes), ",") }
+
 func endpoints(nodes []*testserver.EtcdNode) (addrs []string) {
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addr)

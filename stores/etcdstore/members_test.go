@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +36,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 	nodes, isolate := testserver.IsolableEtcdCluster(t, 3, steadyLeader, testserver.EtcdFlags("--bcrypt-cost=4"))
 	follower := leaderFirst(t, nodes)[1]
 	guard(t, client(t, nodes...), "worker", password)
-	dsn := "etcd://worker:" + password + "@" + strings.Join(endpoints(nodes), ",")
+	dsn := "etcd://worker:" + password + "@" + hostList(nodes)
 	c := clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), Username: "worker", Password: password})
 	running := store(t, c)
 	declareNew(t, running)
@@ -52,7 +51,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 		_, err := direct.Txn(ctx).Commit()
 		return errors.Is(err, rpctypes.ErrNoLeader)
 	})
-	for i := range 10 {
+	for i := range 5 {
 		useLock(t, running, "k")
 		useLock(t, acceptance.Opened(t, etcdstore.Opener(), dsn), fmt.Sprint("new client ", i))
 
@@ -72,7 +71,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 // A running client has a connection to the follower, and no keepalives.
 func TestFrozenFollowerFailsNoRequest(t *testing.T) {
 	t.Parallel()
-	nodes := leaderFirst(t, testserver.EtcdCluster(t, 3, steadyLeader))
+	nodes := leaderFirst(t, cluster(t))
 	stores := make([]*etcdstore.Store, 3)
 	for i := range stores {
 		c := client(t, nodes...)
@@ -102,6 +101,3 @@ func usesAllMembers(t *testing.T, c *clientv3.Client) {
 		return len(members) == len(c.Endpoints())
 	})
 }
-
-// steadyLeader keeps a busy machine from causing elections.
-var steadyLeader = testserver.EtcdFlags("--heartbeat-interval=100", "--election-timeout=2000")

@@ -228,7 +228,7 @@ func TestDistantWaiterAcquiresIfQueueEmptiesDuringJoin(t *testing.T) {
 
 // inQueue returns a function that counts the waiters in the queue of "job".
 func inQueue(t *testing.T, addr string) func() int {
-	c := clientOf(t, clientv3.Config{Endpoints: []string{addr}})
+	c := clientOf(t, clientv3.Config{Endpoints: strings.Split(addr, ",")})
 	return func() int {
 		reply, err := c.Get(t.Context(), "quorum/name/job/wait/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil {
@@ -245,7 +245,7 @@ func TestDeadWaitersAreSkipped(t *testing.T) {
 		return set, nil
 	}}
 	if !acceptance.Worker() {
-		dead.DSNs = []string{testserver.Etcd(t).Addr}
+		dead.DSNs = []string{hostList(cluster(t))}
 		dead.Queued = inQueue(t, dead.DSNs[0])
 	}
 	dead.Run(t)

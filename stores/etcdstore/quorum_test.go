@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,14 +22,14 @@ import (
 // lockOptions holds the options that all clients share.
 var lockOptions = []quorum.Option{quorum.TTL(4 * time.Second), quorum.MaxTTL(4 * time.Second)}
 
-// combine returns a quorum of the given servers. Each store is wrapped so that tests can drop,
-// delay or duplicate its requests.
+// combine returns a quorum of the given clusters, each a list of hosts. Each store is wrapped so that
+// tests can drop, delay or duplicate its requests.
 func combine(t testing.TB, addrs []string) (*quorum.CombinedStore, []*storetest.Spoiled) {
 	t.Helper()
 	var members []quorum.Store
 	var faulty []*storetest.Spoiled
 	for i, addr := range addrs {
-		s, err := etcdstore.New("cluster"+strconv.Itoa(i), clientOf(t, clientv3.Config{Endpoints: []string{addr}}))
+		s, err := etcdstore.New("cluster"+strconv.Itoa(i), clientOf(t, clientv3.Config{Endpoints: strings.Split(addr, ",")}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,6 +72,13 @@ func clusters(t *testing.T) (nodes []*testserver.EtcdNode, addrs []string, l *qu
 		t.Fatal(err)
 	}
 	return nodes, addrs, l, faulty
+}
+
+// mixedClusters starts one cluster of three members and two of one member, and returns their host
+// lists. Nine members would overload a small machine.
+func mixedClusters(t *testing.T) []string {
+	t.Helper()
+	return []string{hostList(cluster(t)), testserver.Etcd(t).Addr, testserver.Etcd(t).Addr}
 }
 
 func take(t testing.TB, l *quorum.Locker, key string) *quorum.Lease {
@@ -196,9 +204,7 @@ func TestTenProcessesNeverOverlap(t *testing.T) {
 		},
 	}
 	if !acceptance.Worker() {
-		for range 3 {
-			soak.DSNs = append(soak.DSNs, testserver.Etcd(t).Addr)
-		}
+		soak.DSNs = mixedClusters(t)
 	}
 	soak.Run(t)
 }
@@ -211,9 +217,7 @@ func TestTakeoverAndTransferBetweenProcesses(t *testing.T) {
 		return set, nil
 	}}
 	if !acceptance.Worker() {
-		for range 3 {
-			p.DSNs = append(p.DSNs, testserver.Etcd(t).Addr)
-		}
+		p.DSNs = mixedClusters(t)
 	}
 	p.Run(t)
 }
@@ -229,9 +233,7 @@ func TestProcessesAreServedFairly(t *testing.T) {
 		},
 	}
 	if !acceptance.Worker() {
-		for range 3 {
-			soak.DSNs = append(soak.DSNs, testserver.Etcd(t).Addr)
-		}
+		soak.DSNs = mixedClusters(t)
 	}
 	turns := soak.Run(t)
 	if !acceptance.Worker() {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestValuesExpire(t *testing.T) {
-	s, clock := store(t, client(t, testserver.Etcd(t))), &manualClock{}
+	s, clock := store(t, client(t, cluster(t)...)), &manualClock{}
 	etcdstore.SetClock(s, clock.now)
 	declareNew(t, s)
 	acceptance.TextsEnd{
