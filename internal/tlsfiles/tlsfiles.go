@@ -1,4 +1,7 @@
 // Package tlsfiles builds a client's TLS configuration from the PEM files in a DSN.
+//
+// The files are read again for new connections, so that they can be replaced under a running client.
+// While a file is missing or invalid, as it may be during a replacement, its last valid contents apply.
 package tlsfiles
 
 import (
@@ -7,15 +10,24 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorum"
 )
 
-// Config returns the TLS configuration for a DSN whose scheme is secure. For other schemes it
-// returns nil, and the DSN must not name any files. ca is the name of the parameter whose file
-// replaces the system's root certificates. The parameters cert and key name the client certificate
-// and its private key.
-func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
+// Files holds the PEM files of a DSN. It is safe for concurrent use.
+type Files struct {
+	ca, cert, key string // paths; empty if the DSN omits them
+
+	// The last valid contents.
+	roots atomic.Pointer[x509.CertPool]
+	pair  atomic.Pointer[tls.Certificate]
+}
+
+// Open reads the files of a DSN whose scheme is secure. For other schemes it returns nil, and the DSN
+// must not name any files. ca is the name of the parameter whose file replaces the system's root
+// certificates. The parameters cert and key name the client certificate and its private key.
+func Open(dsn *url.URL, secure, ca string) (*Files, error) {
 	query := dsn.Query()
 	if dsn.Scheme != secure {
 		if query.Has(ca) || query.Has("cert") || query.Has("key") {
@@ -23,27 +35,74 @@ func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
 		}
 		return nil, nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if file := query.Get(ca); file != "" {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, ca, err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%w: %s: %s contains no PEM certificate", quorum.ErrInvalidOption, ca, file)
-		}
+	f := &Files{ca: query.Get(ca), cert: query.Get("cert"), key: query.Get("key")}
+	if err := f.readRoots(); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, ca, err)
 	}
-	cert, key := query.Get("cert"), query.Get("key")
-	if (cert == "") != (key == "") {
+	if (f.cert == "") != (f.key == "") {
 		return nil, fmt.Errorf("%w: cert and key must be specified together", quorum.ErrInvalidOption)
 	}
-	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("%w: cert and key: %w", quorum.ErrInvalidOption, err)
-		}
-		config.Certificates = []tls.Certificate{pair}
+	if err := f.readPair(); err != nil {
+		return nil, fmt.Errorf("%w: cert and key: %w", quorum.ErrInvalidOption, err)
 	}
-	return config, nil
+	return f, nil
+}
+
+// Config is like [Open] followed by [Files.Config], for a client that uses one configuration for all
+// connections. Such a client picks up a new client certificate, but not a new CA file.
+func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
+	f, err := Open(dsn, secure, ca)
+	if f == nil {
+		return nil, err
+	}
+	return f.Config(), nil
+}
+
+// Config returns a new configuration with the current contents of the files. Call it for each connection.
+//
+// A shared configuration cannot follow the CA file. It would have to replace the standard verification
+// with a callback, and crypto/tls does not tell that callback which IP address was dialed.
+func (f *Files) Config() *tls.Config {
+	_ = f.readRoots() // the last valid contents apply
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: f.roots.Load()}
+	if pair := f.pair.Load(); pair != nil {
+		config.GetClientCertificate = f.clientCertificate
+		config.Certificates = []tls.Certificate{*pair} // released versions of redisstore copy only this field and RootCAs
+	}
+	return config
+}
+
+func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	_ = f.readPair() // the last valid contents apply
+	if pair := f.pair.Load(); request.SupportsCertificate(pair) == nil {
+		return pair, nil
+	}
+	return &tls.Certificate{}, nil // like crypto/tls, let the server decide whether it needs one
+}
+
+func (f *Files) readRoots() error {
+	if f.ca == "" {
+		return nil
+	}
+	text, err := os.ReadFile(f.ca)
+	if err != nil {
+		return err
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return fmt.Errorf("%s contains no PEM certificate", f.ca)
+	}
+	f.roots.Store(roots)
+	return nil
+}
+
+func (f *Files) readPair() error {
+	if f.cert == "" {
+		return nil
+	}
+	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+	if err == nil {
+		f.pair.Store(&pair)
+	}
+	return err
 }

@@ -30,6 +30,8 @@ import (
 //   - cacert: a PEM file with the CA to trust instead of the system roots (TLS only)
 //   - cert, key: PEM files with the client certificate and its private key (TLS only)
 //
+// The PEM files are read again for each new connection, so they can be replaced while the store is in use.
+//
 // Opening does not contact the server. [Store.Close] closes the client.
 //
 // The default name consists of the scheme, the sorted hosts and any non-default prefix.
@@ -86,8 +88,13 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 		DialOptions: []grpc.DialOption{grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(windowSize)},
 		Logger:      zap.NewNop(), // the returned errors carry the same information
 	}
-	if config.TLS, err = tlsfiles.Config(dsn, "etcds", "cacert"); err != nil {
+	files, err := tlsfiles.Open(dsn, "etcds", "cacert")
+	if err != nil {
 		return nil, err
+	}
+	if files != nil { // the dial option takes precedence over config.TLS
+		config.TLS = files.Config()
+		config.DialOptions = append(config.DialOptions, grpc.WithTransportCredentials(newFileCredentials(files)))
 	}
 	query := dsn.Query()
 	config.Username = dsn.User.Username()
