@@ -46,7 +46,7 @@ func (s *Store) Advice() []string {
 func (s *Store) loadAdvice() {
 	s.advice.once.Do(func() {
 		s.advice.background.Start(adviceLimit, func(ctx context.Context) {
-			texts := s.statusAdvice(ctx)
+			texts := append(s.statusAdvice(ctx), s.proxyAdvice(ctx)...)
 			s.advice.mu.Lock()
 			defer s.advice.mu.Unlock()
 			s.advice.texts = texts
@@ -69,6 +69,20 @@ func (s *Store) statusAdvice(ctx context.Context) []string {
 		return nil
 	}
 	return s.compactionAdvice(ctx, reply.Header.GetRevision())
+}
+
+// proxyAdvice detects etcd's gRPC proxy, which lists itself as a member without an ID. The proxy responds
+// to a repeated renewal only when it next renews the lease itself, after a third of the TTL.
+func (s *Store) proxyAdvice(ctx context.Context) []string {
+	reply, err := repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.MemberListResponse, error) {
+		reply, err := etcdserverpb.NewClusterClient(s.client().ActiveConnection()).MemberList(ctx, &etcdserverpb.MemberListRequest{})
+		return reply, rpctypes.Error(err)
+	})
+	if err != nil || !slices.ContainsFunc(reply.Members, func(m *etcdserverpb.Member) bool { return m.ID == 0 }) {
+		return nil
+	}
+	return []string{"the endpoint is an etcd gRPC proxy, which is not supported because it delays renewals until they time out; " +
+		"connect to the cluster's members directly"}
 }
 
 // Range requests traverse deleted keys until they are compacted, so every past waiter

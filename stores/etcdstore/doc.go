@@ -14,8 +14,8 @@
 // # Requirements
 //
 // The store needs etcd 3.5.13 or later, and is tested with 3.7.3. [Store.Advice] reports
-// older versions, alarms, missing compaction and a nearly full database. With
-// authentication enabled, the user needs:
+// older versions, alarms, missing compaction, a nearly full database and etcd's gRPC proxy,
+// which is not supported. With authentication enabled, the user needs:
 //
 //	readwrite on the keys that begin with the prefix and a slash
 //

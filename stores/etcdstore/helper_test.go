@@ -253,7 +253,7 @@ func (s wiredStream) RecvMsg(m any) error {
 }
 
 func (w *wire) note(name string) {
-	if name == "Status" || name == "Range" { // advice and cleanup, which run in the background
+	if name == "Status" || name == "MemberList" || name == "Range" { // advice and cleanup, which run in the background
 		return
 	}
 	w.mu.Lock()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
@@ -104,6 +105,16 @@ func TestAdviceReportsVersionQuotaAndAlarms(t *testing.T) {
 			t.Errorf("advice = %q, want one that contains %q", all, what)
 		}
 	}
+}
+
+func TestAdviceReportsGRPCProxy(t *testing.T) {
+	t.Parallel()
+	node, _, _ := fresh(t)
+	s := store(t, clientOf(t, clientv3.Config{Endpoints: []string{testserver.EtcdGRPCProxy(t, node)}}))
+	await(t, slack, "advice about the proxy", func() bool {
+		_, _ = s.Inspect(t.Context(), newRequest("k", owner()))
+		return strings.Contains(strings.Join(s.Advice(), "\n"), "gRPC proxy, which is not supported")
+	})
 }
 
 func TestDatabaseAboveDefaultQuotaGetsNoAdviceIfQuotaIsUnknown(t *testing.T) {
