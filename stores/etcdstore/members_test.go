@@ -31,8 +31,8 @@ func useLock(t *testing.T, s quorum.Store, key string) {
 	mustRelease(t, s, r)
 }
 
+// The test does not run in parallel with others, because a new client has only two seconds to log in.
 func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
-	t.Parallel()
 	nodes, isolate := testserver.IsolableEtcdCluster(t, 3, steadyLeader, testserver.EtcdFlags("--bcrypt-cost=4"))
 	follower := leaderFirst(t, nodes)[1]
 	guard(t, client(t, nodes...), "worker", password)
@@ -70,7 +70,6 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 
 // A running client has a connection to the follower, and no keepalives.
 func TestFrozenFollowerFailsNoRequest(t *testing.T) {
-	t.Parallel()
 	nodes := leaderFirst(t, cluster(t))
 	stores := make([]*etcdstore.Store, 3)
 	for i := range stores {
