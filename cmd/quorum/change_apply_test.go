@@ -72,6 +72,30 @@ func TestApplyIgnoresHoldersOfTheNewSet(t *testing.T) {
 	holder.stillHolds()
 }
 
+func TestApplySucceedsIfAnotherRunOvertakesIt(t *testing.T) {
+	t.Parallel()
+	all := directories(t, "a", "b")
+	change := []string{"change", "--max-ttl", "2s", "--new-store", all[1]}
+	run(t, all[0], append(change, "joining")...).expect(0)
+	overtaken := begin(t, all[0], append(change, "--wait", "2m", "apply")...)
+	overtaken.awaitStderr("checking that all holders")
+	overtaken.signal(syscall.SIGSTOP)
+	run(t, all[0], append(change, "done")...).expect(0)
+	overtaken.signal(syscall.SIGCONT)
+	overtaken.expect(0).output("stage: done")
+}
+
+func TestChangeNamesTheRemedyIfTheNewStoresWereUsedTooEarly(t *testing.T) {
+	t.Parallel()
+	all := directories(t, "a", "b")
+	for _, store := range all {
+		run(t, store, "run", "--max-ttl", "2s", "--ttl", "2s", "key", "--", "true").expect(0)
+	}
+	change := []string{"change", "--max-ttl", "2s", "--new-store", all[1]}
+	run(t, all[0], change...).expect(exit.Mismatch).output("both sets are in use", "quorum init", "run quorum change apply")
+	run(t, all[0], append(change, "apply")...).expect(0).output("stage: done")
+}
+
 func TestApplyDoesNotAdvanceWithoutACompleteListing(t *testing.T) {
 	t.Parallel()
 	nodes, old := newRedisSet(t, 1)

@@ -101,7 +101,9 @@ func TestOvertakenOperatorSucceeds(t *testing.T) {
 			t.Fatal(err)
 		}
 		slow := rollout{b.view(), r.old, r.new}
-		slow.inject(storetest.On(storetest.Verbs(storetest.VerbValue), storetest.Latency(700*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		r.advance(0, quorum.ChangeJoined)
+		isCopy := func(c storetest.Call) bool { return c.Verb == storetest.VerbValue && c.Request.Limit > time.Second }
+		slow.inject(storetest.On(isCopy, storetest.Latency(3*time.Second)), 0, 1, 2, 3, 4, 5)
 		var operators sync.WaitGroup
 		operators.Go(func() { time.Sleep(time.Second); r.advance(0, quorum.ChangeDone) })
 		slow.advance(0, quorum.ChangeDone)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -193,7 +194,7 @@ func TestYoungLeaseMovesAlthoughAContenderWasFirst(t *testing.T) {
 		b.settle()
 		r.advance(0, quorum.ChangeJoining)
 		contender := r.client()
-		for _, key := range keys {
+		for _, key := range slices.Repeat(keys, 3) {
 			if _, err := contender.TryAcquire(t.Context(), key); !errors.Is(err, quorum.ErrHeld) {
 				t.Fatalf("TryAcquire = %v, want ErrHeld", err)
 			}
@@ -216,9 +217,10 @@ func TestAddedStoresVoteBeforeClientsNeedThem(t *testing.T) {
 			b.memory[i].Restart(false)
 		}
 		operator := rollout{b.view(), r.old, r.new}
-		operator.inject(storetest.Always(storetest.Latency(400*time.Millisecond)), 0, 1, 2, 3, 4, 5)
-		stop := contend(t, r.client(), "k")
-		defer stop()
+		operator.inject(storetest.Always(storetest.Latency(900*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		stopJobs, stopLocks := contend(t, r.client(), "k"), longestPause(t, r.client())
 		operator.advance(3*time.Second, quorum.ChangeJoining)
+		stopJobs()
+		within(t, "the longest pause", stopLocks(), 0, 150*time.Millisecond)
 	})
 }

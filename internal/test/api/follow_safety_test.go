@@ -197,7 +197,7 @@ func TestAcquireAllTakesEachKeyOnTheCurrentSet(t *testing.T) {
 	inBubble(t, 9, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}
 		l := r.client()
-		first := must(t, r.client(), "a")
+		first, second := must(t, r.client(), "a"), must(t, r.client(), "b")
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		acquired := make(chan error)
@@ -209,7 +209,9 @@ func TestAcquireAllTakesEachKeyOnTheCurrentSet(t *testing.T) {
 		r.advance(3*time.Second, allSteps...)
 		b.down(0, 1, 2)
 		rollout{b, otherStores, thirdStores}.follow(l)
-		if err := errors.Join(first.Release(t.Context()), <-acquired); err != nil {
+		err := first.Release(t.Context())
+		time.Sleep(5 * time.Second)
+		if err := errors.Join(err, second.Release(t.Context()), <-acquired); err != nil {
 			t.Error(err)
 		}
 	})
