@@ -37,7 +37,8 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(1600)
 	// One thread is the fastest, and makes seeds more reproducible. The flag -cpu overrides it.
 	runtime.GOMAXPROCS(1)
-	// A panic in the library then prints the labels of its goroutine, which include the seed.
+	// A panic in the library then prints the labels of the run's goroutines, which include the seed.
+	debug.SetTraceback("all")
 	_ = os.Setenv("GODEBUG", "tracebacklabels=1,"+os.Getenv("GODEBUG"))
 	enlargeStacks()
 	os.Exit(isolated.Run(m))
@@ -95,7 +96,6 @@ func simulate(t *testing.T, seed uint64) *simulation {
 	}
 	s := &simulation{scenario: drawScenario(r, on), tracing: *trace != "", history: newHistory(), excused: map[*excuse]int{}}
 	watchdog := time.AfterFunc(realTimeLimit, func() {
-		debug.SetTraceback("all")
 		panic("virtual time has stopped; look for a goroutine that spins or waits for a mutex: " + rerunCommand(seed, "."))
 	})
 	defer watchdog.Stop()

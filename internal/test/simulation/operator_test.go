@@ -13,7 +13,7 @@ import (
 // manual declares harmless, but keeps the rules in docs/operations.md.
 func (s *simulation) operate(ctx context.Context, r *random) {
 	for i, planned := range s.changes {
-		if !sleep(ctx, r.upTo(pick(r, 0, time.Second, s.length/2))) {
+		if !sleep(ctx, r.upTo(pick(r, 0, time.Second, s.length/3))) {
 			return
 		}
 		s.performChange(ctx, r, &change{plannedChange: planned}, s.changes[i+1:])

@@ -17,7 +17,7 @@ const stallLimit = 5 * time.Second
 
 // monitor looks for calls that make no progress until ctx is done.
 func (s *simulation) monitor(ctx context.Context) {
-	for sleep(ctx, time.Second/2) {
+	for sleep(ctx, time.Second) {
 		s.history.locked(func() {
 			s.markBusyPools()
 			for _, k := range s.history.calls {

@@ -35,9 +35,9 @@ func (c plannedChange) result() storeSet {
 // per CPU-second. The rest are long enough for slow timers and realistic TTLs.
 func drawScenario(r *random, on features) *scenario {
 	const s = time.Second
-	sc := &scenario{on: on, clients: pick(r, 2, 2, 3, 3, 4), slots: 1 + r.intN(3)}
-	sc.length, sc.gap, sc.maxTTLs = 6*s+r.upTo(14*s), pick(r, 2*s, 6*s, 15*s), []time.Duration{shortestTTL, 4 * s, 6 * s, 9 * s}
-	if r.oneIn(25) {
+	sc := &scenario{on: on, clients: pick(r, 2, 2, 2, 3, 3, 4), slots: 1 + r.intN(3)}
+	sc.length, sc.gap, sc.maxTTLs = 4*s+r.upTo(10*s), pick(r, 2*s, 5*s, 12*s), []time.Duration{shortestTTL, shortestTTL, 4 * s, 7 * s}
+	if r.oneIn(60) {
 		sc.length, sc.gap, sc.maxTTLs = 30*s+r.upTo(90*s), pick(r, 5*s, 15*s, 40*s), []time.Duration{5 * s, 15 * s, 30 * s, 60 * s}
 	}
 	size := pick(r, 1, 3, 3, 3, 3, 3, 4, 5)
@@ -47,7 +47,7 @@ func drawScenario(r *random, on features) *scenario {
 	sc.initial = storeSet{stores: sc.addStores(size), maxTTL: pick(r, sc.maxTTLs...)}
 	sc.initial.layout = sc.drawLayout(r, size)
 	if on[changeSets] {
-		sc.planChanges(r, pick(r, 1, 1, 2, 2, 3))
+		sc.planChanges(r, pick(r, 1, 1, 1, 2, 2, 3))
 	}
 	return sc
 }

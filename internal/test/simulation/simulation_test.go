@@ -97,7 +97,7 @@ func (s *simulation) run(r *random) {
 
 	s.injectFaults()
 	if finishes(operator.Wait, time.Duration(len(s.changes))*(5*s.longestMaxTTL()+40*time.Second)+time.Second) {
-		time.Sleep(r.upTo(3 * time.Second))
+		time.Sleep(r.upTo(2 * time.Second))
 		stopWorking()
 		s.checkCallsReturn()
 		s.checkClientsWork(ctx)

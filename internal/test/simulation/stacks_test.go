@@ -6,7 +6,7 @@ import "runtime"
 // the stacks of short-lived goroutines would otherwise take a fifth of the CPU time. The runtime
 // derives the initial size from the average stack, so a few large, idle stacks raise it.
 func enlargeStacks() {
-	for range 256 {
+	for range 128 {
 		go func() { // never exits
 			var ballast [12 << 10]byte
 			blockWith(&ballast[0])
