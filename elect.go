@@ -174,24 +174,31 @@ func (b *backend) leaderLabel(ctx context.Context, key string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	e := b.opError("inspect", key, ErrNoQuorum)
 	for _, s := range status.Stores {
 		for _, h := range s.State.Holders {
 			if status.Verdict == VerdictHeld && h.Owner == status.Owner {
 				return h.Label, nil
 			}
 		}
+	}
+	if status.Verdict != VerdictUnknown {
+		return "", b.opError("inspect", key, ErrNotHeld)
+	}
+	return "", b.inspectionError(ctx, "inspect", key, status)
+}
+
+// inspectionError explains why the responses in status do not settle who holds key.
+func (b *backend) inspectionError(ctx context.Context, op, key string, status *Status) error {
+	e := b.opError(op, key, ErrNoQuorum)
+	for _, s := range status.Stores {
 		if s.Err != nil {
 			e.Votes = append(e.Votes, Vote{Store: s.Name, Outcome: OutcomeOf(s.Err), Err: s.Err, Took: s.Took})
 		}
 	}
-	switch {
-	case status.Verdict != VerdictUnknown:
-		return "", b.opError("inspect", key, ErrNotHeld)
-	case !b.set.shape.IsQuorum(func(i int) bool { return !errors.Is(status.Stores[i].Err, ErrMismatch) }):
+	if !b.set.shape.IsQuorum(func(i int) bool { return !errors.Is(status.Stores[i].Err, ErrMismatch) }) {
 		e.reasons[0] = ErrMismatch
 	}
-	return "", e.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
+	return e.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
 }
 
 // inspectable returns an error if any store does not implement [Inspector].

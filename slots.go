@@ -323,7 +323,7 @@ func (s *Slots) countHoldersOn(ctx context.Context, b *backend) ([]Holder, error
 	}
 	answered := func(i int) bool { return status.Stores[i].Err == nil && !status.Stores[i].State.Quarantine }
 	if !b.set.shape.IsQuorum(answered) {
-		return nil, b.opError("acquire", s.key, ErrNoQuorum).interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return status.Stores[i].Err }))
+		return nil, b.inspectionError(ctx, "acquire", s.key, status)
 	}
 	owners := map[string][]Holder{} // votes by store; the zero Holder is no vote
 	for i, store := range status.Stores {

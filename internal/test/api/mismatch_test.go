@@ -182,3 +182,17 @@ func TestMismatchErrorDescribesDifference(t *testing.T) {
 		})
 	}
 }
+
+func TestSemaphoreClientWithAnotherSetGetsAMismatch(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		must(t, b.locker(), "taken by the first")
+		b.settle() // all three stores are bound to the set
+		slots, err := b.lockerOf(b.set, quorum.MaxTTL(2*time.Minute)).Slots("pool", 2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := slots.TryAcquire(t.Context()); !errors.Is(err, quorum.ErrMismatch) || errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("TryAcquire = %v, want ErrMismatch and no other", err)
+		}
+	})
+}
