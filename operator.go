@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
@@ -268,9 +269,14 @@ func (b *backend) list(ctx context.Context, limit int) *Listing {
 	// Any key shows which stores respond, vote and serve this set.
 	stores := b.inspect(ctx, "quorum", nil).Stores
 	search := &status.Search[*Status]{Limit: limit, Failed: storeErrors(stores)}
+	var overlooked atomic.Bool // a listed key may be held in stores that could not be inspected
 	search.Inspect = func(ctx context.Context, key string, skip []error) (*Status, bool, []error) {
 		s := b.inspect(ctx, key, skip)
-		return s, slices.ContainsFunc(s.Stores, func(of StoreStatus) bool { return len(of.State.Holders) > 0 }), storeErrors(s.Stores)
+		held := slices.ContainsFunc(s.Stores, func(of StoreStatus) bool { return len(of.State.Holders) > 0 })
+		if !held && b.set.shape.IsQuorum(func(i int) bool { return s.Stores[i].Err != nil }) {
+			overlooked.Store(true)
+		}
+		return s, held, storeErrors(s.Stores)
 	}
 	var all sync.WaitGroup
 	for i, m := range b.set.leaves {
@@ -285,7 +291,8 @@ func (b *backend) list(ctx context.Context, limit int) *Listing {
 		result.Names = result.Names[:limit]
 		return result
 	}
-	result.Complete = !b.set.shape.IsQuorum(func(i int) bool { return stores[i].Err != nil || stores[i].State.QuarantineLeft > 0 })
+	result.Complete = !overlooked.Load() &&
+		!b.set.shape.IsQuorum(func(i int) bool { return stores[i].Err != nil || stores[i].State.QuarantineLeft > 0 })
 	return result
 }
 

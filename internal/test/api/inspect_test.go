@@ -347,6 +347,19 @@ func TestListIsBounded(t *testing.T) {
 	})
 }
 
+func TestListIsIncompleteIfAListedKeyCannotBeInspected(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.locker()
+		must(t, l, "k")
+		for _, s := range b.spoil {
+			s.Set(storetest.On(func(c storetest.Call) bool { return c.Verb == storetest.VerbInspect && c.Request.Key == "k" }, storetest.Fail(nil)))
+		}
+		if names, list := listed(t, l, 0); len(names) > 0 || list.Complete {
+			t.Errorf("listed %v, complete %v; want an empty, incomplete listing", names, list.Complete)
+		}
+	})
+}
+
 // Locks that a store has lost may still be held until its quarantine ends.
 func TestListIsIncompleteForMaxTTLAfterDataLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
