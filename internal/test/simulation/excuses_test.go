@@ -74,6 +74,8 @@ var (
 		"A lost lease never becomes valid again, so the client must acquire the lock anew.")
 	excuseYoungLease = permit("young lease", "docs/design.md",
 		"After holding the lock for 200 ms, the client also requests the votes of the remaining stores, so that the lease can survive a store failure.")
+	excuseDemotion = permit("unconfirmed demotion", "lease.go",
+		"the lease ends with a LostError if too few stores confirm the demotion")
 	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
 		"LostQuorum means that too few stores still have a record of the lease")
 	excuseRejectedRepair = permit("rejected repair", "store.go",

@@ -102,8 +102,11 @@ func transmit[T any](ctx context.Context, l *link, kind feature, verb string, ap
 	case !sleep(ctx, delay):
 		return none, ctx.Err()
 	}
-	if refused, ok := err.(*quorum.RefusedError); ok && l.resends {
-		refused.Clean = false // as the documentation of Clean requires
+	if refused, ok := err.(*quorum.RefusedError); ok {
+		refused.Clean = refused.Clean && !l.resends // as the documentation of Clean requires
+		if refused.Outcome == quorum.OutcomeMismatch && !s.tracing {
+			refused.Reason = "another set" // decoding fingerprints for a message would take a tenth of the CPU time
+		}
 	}
 	return result, err
 }

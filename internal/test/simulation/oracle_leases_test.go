@@ -67,6 +67,8 @@ func (s *simulation) explainFailedRenewals(h *holding, reason quorum.LossReason)
 		return s.explainOutage(p, span{now - ttl - callLimit, now}, excuseNoRenewal)
 	case s.timeline.affected(p, span{h.since - callLimit, h.since + time.Second/2}, recovering) != 0 && s.timeline.disturbed(past):
 		return excuseYoungLease
+	case h.demoting && missed != 0 && h.since > now-2*callLimit:
+		return excuseDemotion // a young lease has no vote to spare
 	case !couldRenew(missed):
 		return excuseTooFewVotes
 	case s.timeline.disturbed(past) && !couldRenew(missed|s.history.rejectedRepairs(p, h.Key(), past)):
