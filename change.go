@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -193,7 +194,8 @@ func changeOutcome(ctx context.Context, r membership.Result) (*ChangeReport, err
 	case r.Conflict != nil:
 		reasons = append(reasons, ErrMismatch, r.Conflict)
 	case !r.Finished:
-		if len(unreachable) > 0 {
+		failed := func(v Vote) bool { return ctx.Err() != context.Canceled || !errors.Is(v.Err, fanout.ErrPending) }
+		if slices.ContainsFunc(unreachable, failed) {
 			reasons = append(reasons, ErrNoQuorum)
 		}
 		reasons = append(reasons, ctx.Err(), fmt.Errorf("stopped at stage %q; repeat the call to continue", report.Stage))
@@ -210,8 +212,6 @@ func workError(ctx context.Context, err error) error {
 	e := &OpError{Op: "change", reasons: []error{ErrNoQuorum, err}}
 	if errors.Is(err, replica.ErrNoDestination) {
 		e.reasons[0] = ErrUnsupported
-	} else if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-		e.reasons = append(e.reasons, ctx.Err())
 	}
-	return e
+	return e.interrupted(ctx.Err(), ctx.Err() != context.Canceled)
 }

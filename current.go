@@ -39,18 +39,20 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 		case moved:
 		case !rejected || found.Status == core.StatusMismatch:
 			return err
-		case found.Status == core.StatusUnknown:
-			return withReasons(err, func(e *OpError) { e.reasons = []error{ErrNoQuorum, errStageUnknown} })
-		case repeated:
-			return err
+		case found.Status == core.StatusServed && !repeated:
+			repeated = true // the stores may have returned to this set since they rejected op
 		default:
-			repeated = true // the stores have returned to this set since they rejected op
+			return withReasons(err, func(e *OpError) {
+				if len(e.Votes) > 0 && granted(e.Votes) < e.Need {
+					e.reasons = []error{ErrNoQuorum, errStageUnknown}
+				}
+			})
 		}
 	}
 }
 
 // errStageUnknown explains a rejection that is an outage and not a configuration error.
-var errStageUnknown = errors.New("the stage of the membership change cannot be read; check the connections to the old and the new stores")
+var errStageUnknown = errors.New("too few stores agree on the stage of the membership change; check the connections to the old and the new stores")
 
 // isMismatch reports whether a reason of an [OpError] is a configuration mismatch.
 func isMismatch(reason error) bool { return reason == ErrMismatch }

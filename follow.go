@@ -42,10 +42,20 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		previous := from.change.Load()
 		if previous != nil {
 			last = readUntilSettled(ctx, func() core.Location { return previous.Refresh(ctx) })
+			if p, at, begun := previous.successor(ctx, to, last); begun {
+				previous.Close()
+				previous.MoveTo(ctx, core.PositionNew, uint64(previous.route.Load().joint.fingerprint))
+				if from.follow(ctx, p, at, from.moves.Load()) {
+					return p.lockerAt(ctx, at)
+				}
+			}
 		}
 		moves := from.moves.Load()
 		old, new := sides(from, to)
 		if old.fingerprint == new.fingerprint {
+			if old != from.backend() {
+				return nil, changeInProgressError(last)
+			}
 			return from, nil // other clients use these servers, even if the new list reuses a name
 		}
 		p, err := planChange(from, to, old, new)
@@ -145,6 +155,21 @@ func (p *changePlan) lockerAt(ctx context.Context, at core.Location) (*Locker, e
 		between.follow(ctx, p, at, 0)
 	}
 	return between, err
+}
+
+// successor reports whether a change from c's new set to that of to has begun. That proves that c is
+// over, although the Locker has missed its end and the stores no longer show it. last is c's latest
+// reading.
+func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Location) (p *changePlan, at core.Location, begun bool) {
+	if last.Status == core.StatusServed || c.to.isClosed() {
+		return nil, at, false
+	}
+	p, err := planChange(c.locker, to, c.route.Load().new, to.home)
+	if err != nil {
+		return nil, at, false
+	}
+	at = p.read(ctx)
+	return p, at, at.Status == core.StatusServed && at.Position != core.PositionOld
 }
 
 // continuesAs reports whether c, which may be nil, is the change p and need not be replaced. last is

@@ -172,7 +172,7 @@ func (q *Quorum) onAcquireAnswer(now clock.Instant, i int, c call, a Answer) {
 	case a.Outcome == Unknown:
 		m.vote = unclear
 	default:
-		q.onRefusal(i, c, a)
+		q.onRefusal(now, i, c, a)
 	}
 }
 
@@ -204,8 +204,8 @@ func (q *Quorum) onGrant(i int, c call, a Answer) {
 // onLateGrant handles a vote that arrives after the lock was acquired.
 func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Answer) {
 	m := &q.members[i]
-	if a.Token <= q.maxToken {
-		m.vote, m.token = granted, a.Token // joins the lease; the next extension raises its token
+	if a.Token <= q.maxToken || c.kind == Repair && a.Token == c.floor {
+		m.vote, m.token, m.overtaken = granted, a.Token, false // joins the lease; the next extension raises its token
 		if c.kind == Repair {
 			m.extendedRound = c.round
 		}
@@ -219,11 +219,14 @@ func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Answer) {
 }
 
 // onRefusal handles a definite rejection.
-func (q *Quorum) onRefusal(i int, c call, a Answer) {
+func (q *Quorum) onRefusal(now clock.Instant, i int, c call, a Answer) {
 	m := &q.members[i]
 	m.vote, m.forced, m.oldHolder = refused, a.Forced, q.oldHolder(i, a)
 	if q.phase != PhaseHeld || q.refusedCounter == 0 && a.Token > q.maxToken {
 		q.refusedCounter = max(q.refusedCounter, a.Token)
+	}
+	if c.kind == Repair && q.phase == PhaseHeld {
+		q.noteOvertaken(now, m, a)
 	}
 	if q.phase == PhaseHeld && c.kind == New && m.queued && !q.cfg.Nested {
 		m.want = wantRepair // a repair bypasses the queue and removes our entry from it

@@ -21,7 +21,7 @@ func (q *Quorum) Extend(now clock.Instant, ttl time.Duration) {
 		q.flush(now, i)
 	}
 	if now < q.until && !q.cfg.Nested { // otherwise the token must be confirmed first
-		q.repair(now)
+		q.repair(now, false)
 	}
 	q.checkRound(now)
 }
@@ -111,7 +111,7 @@ func (q *Quorum) checkRound(now clock.Instant) {
 	}
 	if q.round.won || q.rulesOutSuccessor(now, done) {
 		waiting = q.raise(now) || waiting
-		waiting = q.repair(now) || waiting // repeated, because any response may reveal a missing vote
+		waiting = q.repair(now, true) || waiting // repeated, because any response may reveal a missing vote
 	}
 	if !waiting || q.roundRejected() {
 		q.round.active = false
@@ -127,14 +127,15 @@ func (q *Quorum) roundValidity() clock.Instant {
 // request. The request carries a token that a quorum has confirmed for this lease, so a store that
 // has seen a later holder rejects it. A vote that was missing before the round can therefore count
 // in the round. A vote that the round finds missing is repaired only after the round has succeeded
-// without it, so that deleting all votes ends the lease.
-func (q *Quorum) repair(now clock.Instant) (asked bool) {
+// without it, so that deleting all votes ends the lease. verified reports that the round has ruled
+// out a later holder.
+func (q *Quorum) repair(now clock.Instant, verified bool) (asked bool) {
 	for i := range q.members {
 		m := &q.members[i]
 		if m.vote == granted || m.staleVote || m.releaseDue || m.want != wantNothing || m.busy || m.repairedRound == q.round.n || q.skipRepair(i) {
 			continue
 		}
-		if q.cfg.Nested && m.outcome != NotHeld {
+		if q.cfg.Nested && m.outcome != NotHeld || m.overtaken && !verified {
 			continue
 		}
 		m.want, m.repairedRound = wantRepair, q.round.n
@@ -165,7 +166,7 @@ func (q *Quorum) raise(now clock.Instant) (waiting bool) {
 	if q.rulesOutSuccessor(now, raised) {
 		q.maxToken = token // above refusedCounter, so votes are raised only once per round
 		for i := range q.members {
-			q.members[i].repairedRound = 0
+			q.members[i].repairedRound, q.members[i].overtaken = 0, false
 		}
 		return false
 	}
@@ -178,6 +179,25 @@ func (q *Quorum) raise(now clock.Instant) (waiting bool) {
 		}
 	}
 	return waiting
+}
+
+// noteOvertaken handles a rejected repair of a lease that cannot raise its votes. If the store has
+// no holder, a later round repairs it with its counter as the token, after that round has ruled out a
+// later holder. Any holder that the store admits in between gets a higher token, so the store then
+// rejects the repair.
+func (q *Quorum) noteOvertaken(now clock.Instant, m *member, a Answer) {
+	free := a.Outcome == Contended && a.Left == 0 && a.Label == "" && !a.Forced
+	if m.overtaken = free && a.Token > q.maxToken && q.mayGrantLate(now) && !q.cfg.Nested && !q.cfg.Composite; m.overtaken {
+		m.token, m.repairedRound = a.Token, q.round.n
+	}
+}
+
+// repairToken returns the token with which to repair a store.
+func (q *Quorum) repairToken(m *member) int64 {
+	if m.overtaken {
+		return max(m.token, q.maxToken)
+	}
+	return q.maxToken
 }
 
 // mayGrantLate reports whether a request for a new vote from this attempt may still arrive. As

@@ -92,6 +92,7 @@ type member struct {
 
 	takenOver bool  // the request was rejected because another owner acquired the key
 	forced    bool  // the vote was removed by force
+	overtaken bool  // a repair was rejected only because the counter, now in token, was higher
 	oldHolder bool  // rejected because of a vote that predates all attempts in progress
 	retries   uint8 // number of retries after a rejection
 
@@ -109,7 +110,7 @@ type member struct {
 func (m *member) reset() {
 	m.want, m.vote, m.token, m.failedConfirms = wantNothing, notAsked, 0, 0
 	m.outcome, m.outcomeOfRelease, m.took = NotAsked, false, 0
-	m.takenOver, m.forced, m.oldHolder, m.retries = false, false, false, 0
+	m.takenOver, m.forced, m.overtaken, m.oldHolder, m.retries = false, false, false, false, 0
 	m.givenUp, m.giveUpAt = false, Never
 	m.slow, m.hedgeAt = false, Never
 }

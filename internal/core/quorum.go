@@ -322,7 +322,7 @@ func (q *Quorum) flush(now clock.Instant, i int) {
 	case m.want == wantRepair:
 		m.want = wantNothing
 		m.expectLeftover()
-		q.send(now, i, Acquire, Repair, q.attempt, q.maxToken)
+		q.send(now, i, Acquire, Repair, q.attempt, q.repairToken(m))
 	}
 }
 

@@ -94,6 +94,20 @@ func TestInterruptedAbandonLeavesASetThatClientsCanUse(t *testing.T) {
 	})
 }
 
+func TestCanceledChangeOnHealthyStoresIsNotAnOutage(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		b.inject(storetest.Always(storetest.Latency(10*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		for delay := 5 * time.Millisecond; delay < 200*time.Millisecond; delay += 10 * time.Millisecond {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(delay, cancel)
+			_, err := quorum.Change(ctx, b.lockerFor(threeStores), b.lockerFor(otherStores), quorum.ChangeDone)
+			if !errors.Is(err, context.Canceled) || errors.Is(err, quorum.ErrNoQuorum) {
+				t.Fatalf("canceled after %v: %v", delay, err)
+			}
+		}
+	})
+}
+
 func TestOvertakenOperatorSucceeds(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}

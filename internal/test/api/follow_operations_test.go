@@ -159,6 +159,26 @@ func TestWaiterKeepsWaitingWhileItCannotReadTheStage(t *testing.T) {
 	})
 }
 
+func TestWaiterKeepsWaitingWhileTheStoresRecoverFromDataLoss(t *testing.T) {
+	inBubble(t, 4, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: []int{0, 1, 3}}}
+		must(t, b.lockerFor(r.old), "used")
+		outdated := quorum.Request{Set: serves(t, b, 0)[0], MaxTTL: 15 * time.Second, Limit: time.Second}
+		r.advance(0, quorum.ChangeJoined)
+		l := r.client()
+		for _, s := range b.memory {
+			s.Restart(false)
+		}
+		if _, err := b.memory[0].ReadStep(t.Context(), outdated); err != nil {
+			t.Fatal(err)
+		}
+		b.inject(storetest.On(storetest.Verbs(storetest.VerbServe), storetest.Latency(500*time.Millisecond)), 0)
+		if _, err := l.Acquire(t.Context(), "k", quorum.Wait(2*time.Minute)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		b.allowHandovers()
@@ -202,6 +222,29 @@ func TestYoungLeaseMovesAlthoughAContenderWasFirst(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		r.advance(20*time.Second, quorum.ChangeDone)
 		if err := g.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestYoungReaderMovesAlthoughAnotherReaderWasFirst(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		first := rollout{b.view(), r.old, r.new}
+		for _, s := range first.spoil {
+			s.Pretend(func(l *quorum.Limits) { l.Doubles = true })
+		}
+		lease := must(t, first.client(), "k", quorum.Shared())
+		for _, i := range r.new.stores {
+			b.memory[i].Restart(false) // their tokens start at the clock
+		}
+		b.settle()
+		r.advance(0, quorum.ChangeJoining)
+		if second := must(t, r.client(), "k", quorum.Shared()); second.Token() <= lease.Token() {
+			t.Fatal("the second reader has not raised the counters")
+		}
+		r.advance(20*time.Second, quorum.ChangeDone)
+		if err := lease.Err(); err != nil {
 			t.Error(err)
 		}
 	})

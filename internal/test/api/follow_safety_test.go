@@ -83,6 +83,26 @@ func TestDuringChangeRejectsAnotherSetDuringAChange(t *testing.T) {
 	})
 }
 
+func TestClientThatMissedTheEndOfAChangeFollowsTheNextOne(t *testing.T) {
+	for name, next := range map[string]layout{"back": threeStores, "onward": thirdStores} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 9, func(t *testing.T, b *bed) {
+				r := rollout{b, threeStores, otherStores}
+				l := r.client()
+				must(t, l, "used")
+				r.advance(3300*time.Millisecond, quorum.ChangeJoined)
+				r.advance(0, quorum.ChangeDone)
+				r = rollout{b, r.new, next}
+				r.advance(3*time.Second, quorum.ChangeJoined)
+				lease := must(t, r.follow(l), "k", quorum.Wait(0))
+				if r.advance(20*time.Second, quorum.ChangeDone); lease.Err() != nil {
+					t.Error(lease.Err())
+				}
+			})
+		})
+	}
+}
+
 func TestFollowerWithTheWrongNewMaxTTLIsRejected(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		with := func(maxTTL time.Duration) layout { return layout{stores: threeStores.stores, maxTTL: maxTTL} }

@@ -2,6 +2,7 @@
 package exit
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -85,7 +86,7 @@ func isAny(err error, targets ...error) bool {
 
 // Code returns the exit code for err, which may come from package quorum.
 func Code(err error) int {
-	exitErr := (*Error)(nil)
+	exitErr, op := (*Error)(nil), (*quorum.OpError)(nil)
 	switch {
 	case err == nil:
 		return 0
@@ -98,6 +99,8 @@ func Code(err error) int {
 	case errors.Is(err, quorum.ErrLost):
 		return Lost
 	case isAny(err, quorum.ErrNoQuorum, quorum.ErrExpired):
+		return Outage
+	case errors.Is(err, context.DeadlineExceeded) && errors.As(err, &op) && op.Op != "change": // the stores did not respond in time
 		return Outage
 	case isAny(err, quorum.ErrInvalidKey, quorum.ErrInvalidTTL, quorum.ErrInvalidOption, quorum.ErrUnsupported):
 		return Usage
