@@ -1,4 +1,5 @@
-// Package httpconn closes HTTP connections that no longer lead to a working server.
+// Package httpconn replaces HTTP connections that no longer lead to a working server, and delays
+// requests to a server that is throttling them.
 package httpconn
 
 import (
@@ -10,19 +11,34 @@ import (
 	"time"
 )
 
-// Tracker closes connections that net/http would keep using: those that a NAT or load
+// Tracker replaces connections that net/http would keep using: those that a NAT or load
 // balancer has dropped silently, and those to a failed server whose address has moved. After
 // a timeout net/http closes only the connection of that request, and over HTTP/2 not even
 // that one. A Tracker works with any client, since it needs no access to the transport.
 //
+// An HTTP/1 connection is closed only while no other request uses it. An HTTP/2 connection may
+// carry requests that the Tracker cannot see, so it is drained instead; see [Tracker.Drain].
+//
 // The zero value is ready to use.
 type Tracker struct {
+	// Drain sends a harmless request with the header "Connection: close" through the client, and
+	// ignores the outcome. net/http then opens a new HTTP/2 connection for later requests, and closes
+	// the old one when its requests have finished. Drain must not call Trace, and must be set
+	// before the first request.
+	//
+	// If Drain is nil, the only way to replace an HTTP/2 connection is to close it, which fails its
+	// requests. That happens once all traced requests on it have failed for two seconds.
+	Drain func(context.Context)
+
+	draining sync.Mutex // held during Drain, so that no request overtakes it
+
 	mu           sync.Mutex
 	pending      map[*request]bool // sent, with a deadline and no response yet
 	lastResponse time.Time
-	lastConn     net.Conn  // of the last response
 	staleBefore  time.Time // HTTP/1 connections that were idle at this time are not reused
-	lastReset    time.Time // when Reconnect last closed an HTTP/2 connection
+	shared       sharedConn
+	lastDrain    time.Time
+	abandoned    chan struct{} // see Abandoned; nil until it is needed
 }
 
 // request is a traced request. Tracker.mu guards its fields.
@@ -31,14 +47,11 @@ type request struct {
 	sent, deadline time.Time
 }
 
-// resetInterval limits how often Reconnect closes an HTTP/2 connection. Doing so fails
-// concurrent requests, and costs a server that may be overloaded a TLS handshake.
-const resetInterval = time.Second
-
 // Trace returns the context for one request. If the deadline of ctx passes before the response
-// starts, the connections that have been silent since the request was sent are discarded: its
+// starts, the connections that have been silent since the request was sent are replaced: its
 // own and the idle ones.
 func (c *Tracker) Trace(ctx context.Context) context.Context {
+	c.drainIfDue()
 	r := &request{}
 	r.deadline, _ = ctx.Deadline()
 	stop := context.AfterFunc(ctx, func() { // ends without blocking
@@ -59,9 +72,13 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 			if r.deadline.After(r.sent) && ctx.Err() == nil {
 				c.pending[r] = true
 			}
-			// Closing a stale connection here also catches those that no traced request has
-			// used. Nothing has been written yet, so net/http normally retries on another one.
-			if info.WasIdle && r.sent.Add(-info.IdleTime).Before(c.staleBefore) && !isHTTP2(r.conn) {
+			switch {
+			case r.conn == c.shared.conn:
+			case isHTTP2(r.conn):
+				c.shared = sharedConn{conn: r.conn}
+			case info.WasIdle && r.sent.Add(-info.IdleTime).Before(c.staleBefore):
+				// Closing a stale connection here also catches those that no traced request has
+				// used. Nothing has been written yet, so net/http normally retries on another one.
 				closeNow(r.conn)
 			}
 		},
@@ -69,7 +86,8 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 			stop()
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.lastResponse, c.lastConn = time.Now(), r.conn
+			c.lastResponse = time.Now()
+			c.shared.responses++
 			delete(c.pending, r)
 		},
 	})
@@ -82,8 +100,9 @@ func (c *Tracker) expire(now time.Time) {
 			continue
 		}
 		delete(c.pending, r)
-		if c.lastResponse.Before(r.sent) { // otherwise it may be serving other HTTP/2 streams
-			closeNow(r.conn)
+		// net/http itself closes the HTTP/1 connection of a request that has timed out.
+		if r.conn == c.shared.conn && c.lastResponse.Before(r.sent) {
+			c.failShared(now)
 		}
 		if r.sent.After(c.staleBefore) {
 			c.staleBefore = r.sent
@@ -98,15 +117,16 @@ func (c *Tracker) Quiet() time.Duration {
 	return time.Since(c.lastResponse)
 }
 
-// Reconnect discards the connections that later requests would reuse. Call it when a server
-// reports that it is unavailable, because a new connection may reach another server.
+// Reconnect replaces the connections that later requests would reuse. Call it once for each response
+// in which a server reports that it is unavailable, because a new connection may reach another
+// server. Do not call it for throttling: a new connection would only add to the load.
 func (c *Tracker) Reconnect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.staleBefore = time.Now()
-	if isHTTP2(c.lastConn) && time.Since(c.lastReset) >= resetInterval {
-		c.lastReset = time.Now()
-		closeNow(c.lastConn)
+	if c.shared.conn != nil {
+		c.shared.responses--
+		c.failShared(c.staleBefore)
 	}
 }
 

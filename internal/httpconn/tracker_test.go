@@ -36,7 +36,7 @@ func TestDroppedConnectionsFailOneRequest(t *testing.T) {
 			transport.MaxIdleConnsPerHost, transport.TLSClientConfig.ServerName = concurrency, "example.com"
 			defer client.CloseIdleConnections()
 
-			var tracker httpconn.Tracker
+			tracker := httpconn.Tracker{Drain: drainer(client, "https://"+proxy.Addr)}
 			get := func(path string, limit time.Duration) error {
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
 				defer cancel()

@@ -66,7 +66,10 @@
 //
 // After a timeout or a server error, the store stops using the client's idle
 // connections, because the network may have dropped them or the address may have
-// moved to another agent. Blocking queries are reissued every ten seconds.
+// moved to another agent. Requests in flight are left to finish, with one exception:
+// the HTTP/2 connection of a client passed to [New] can only be replaced by closing
+// it, which the store does once all of its own requests have failed for two seconds.
+// Blocking queries are reissued every ten seconds.
 //
 // # New clusters
 //

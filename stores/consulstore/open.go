@@ -53,7 +53,7 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	client, transport, err := newClient(dsn)
+	client, conns, err := newClient(dsn)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.owned = connections{transport}
+	s.owned, s.connections.Drain = conns, conns.drain
 	return s, nil
 }
 
@@ -95,7 +95,7 @@ func parseOptions(dsn *url.URL) (options []Option, err error) {
 // idleConnections is the maximum number of idle connections in the pool.
 const idleConnections = 64
 
-func newClient(dsn *url.URL) (*api.Client, *http.Transport, error) {
+func newClient(dsn *url.URL) (*api.Client, *connections, error) {
 	files, err := tlsfiles.Config(dsn, "consuls", "ca")
 	if err != nil {
 		return nil, nil, err
@@ -119,7 +119,7 @@ func newClient(dsn *url.URL) (*api.Client, *http.Transport, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
-	return client, transport, nil
+	return client, &connections{transport, url.URL{Scheme: config.Scheme, Host: config.Address}}, nil
 }
 
 // dsnTransport strips the settings that Consul's client takes from environment variables from every
@@ -143,10 +143,27 @@ func (o dsnTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return o.base.RoundTrip(r)
 }
 
-type connections struct{ *http.Transport }
+// connections is the pool of a client that [Opener] created.
+type connections struct {
+	*http.Transport
+	agent url.URL
+}
+
+// drain implements [httpconn.Tracker.Drain]. It bypasses Consul's client, which cannot add a header
+// to a single request.
+func (c *connections) drain(ctx context.Context) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, c.agent.String()+"/v1/status/leader", nil)
+	if err != nil {
+		return
+	}
+	r.Close = true
+	if response, err := c.RoundTrip(r); err == nil {
+		_ = response.Body.Close()
+	}
+}
 
 // Close closes idle connections. Those in use are closed when their requests finish.
-func (c connections) Close() error {
+func (c *connections) Close() error {
 	c.CloseIdleConnections()
 	return nil
 }

@@ -56,9 +56,9 @@
 // Waiters are woken by a watch on the Lease, in no particular order.
 //
 // The network may drop a connection silently, or the address may move to another API server. After
-// a timeout the store discards connections that have been silent since the request, and after a
-// server error it reconnects. To detect such failures, an idle watch reads the record every ten
-// seconds.
+// a timeout the store replaces connections that have been silent since the request, and after a
+// server error it reconnects. Other requests on those connections, including the application's,
+// are left to finish. To detect such failures, an idle watch reads the record every ten seconds.
 //
 // # Stored data
 //

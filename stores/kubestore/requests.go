@@ -32,6 +32,12 @@ func (s *Store) do(ctx context.Context, request *rest.Request) rest.Result {
 	return result
 }
 
+// drain implements [httpconn.Tracker.Drain]. client-go shares connections between all clients
+// with the same TLS settings, even those that [Opener] creates.
+func (s *Store) drain(ctx context.Context) {
+	s.once(s.client.Get()).Name(identityName).Throttle(nil).SetHeader("Connection", "close").Do(ctx)
+}
+
 // get reads a Lease, or returns nil if it does not exist. Omitting the resource version makes the
 // read linearizable.
 func (s *Store) get(ctx context.Context, name string) (*object, error) {

@@ -1,6 +1,7 @@
 package kubestore_test
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -11,7 +12,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -60,6 +63,40 @@ func TestFailover(t *testing.T) {
 				},
 			},
 		}.Run)
+	}
+}
+
+func TestServerErrorSparesTheApplicationsWatch(t *testing.T) {
+	t.Parallel()
+	node := testserver.Leases(t)
+	var failing atomic.Bool
+	c := client(t, node, func(rt http.RoundTripper) http.RoundTripper {
+		return roundTripper(func(r *http.Request) (*http.Response, error) {
+			response, err := rt.RoundTrip(r)
+			if err == nil && failing.CompareAndSwap(true, false) {
+				response.StatusCode, response.Header = http.StatusInternalServerError, http.Header{"Content-Type": {"text/plain"}}
+			}
+			return response, err
+		})
+	})
+	s := store(t, c)
+	declareNew(t, s)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	events, err := c.Get().Namespace(namespace).Resource("leases").Param("watch", "true").Stream(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer events.Close()
+	failing.Store(true)
+	if _, err := s.Inspect(ctx, voteRequest("k", owner())); err == nil {
+		t.Fatal("Inspect succeeded despite a server error")
+	}
+	mustAcquire(t, s, voteRequest("after-the-error", owner()))
+	for lines := bufio.NewScanner(events); !strings.Contains(lines.Text(), "after-the-error"); {
+		if !lines.Scan() {
+			t.Fatalf("the application's watch ended: %v", lines.Err())
+		}
 	}
 }
 

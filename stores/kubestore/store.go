@@ -78,6 +78,7 @@ func New(name string, client rest.Interface, namespace string, options ...Option
 		client: client, namespace: namespace, prefix: defaultPrefix,
 		clock: clock.System(), wall: time.Now, races: modelstore.NewRaces(),
 	}
+	s.connections.Drain = s.drain
 	s.remote.Member, s.remote.Explain, s.remote.Identify = request.Member{Kind: "kube", Name: name}, explain, s.server
 	s.remote.Limits = quorum.Limits{
 		MinTTL:  MinTTL,

@@ -21,6 +21,9 @@ const (
 	probeTimeout  = 2 * time.Second  // the timeout of a probe
 )
 
+// errAbandoned ends a watch request whose connection has been replaced.
+var errAbandoned = errors.New("the connection was replaced")
+
 // Watch implements [quorum.Watcher] by watching the key's Lease. It reports votes that a write
 // removes: a release, a takeover, or any write after an expiry. The expiry itself is not reported;
 // a rejected waiter knows the vote's remaining time and retries then.
@@ -35,6 +38,8 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 		switch {
 		case ctx.Err() != nil:
 			return nil
+		case errors.Is(err, errAbandoned):
+			continue
 		case err == nil && s.clock.Now().Sub(began) < shortestWatch:
 			err = errors.New("the API server closed the watch immediately")
 		}
@@ -60,6 +65,7 @@ func (w *watcher) watchOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	abandoned := w.connections.Abandoned()
 	query := w.once(w.client.Get()).Param("fieldSelector", w.selector).Param("watch", "true").
 		Param("resourceVersion", list.ResourceVersion).
 		Param("timeoutSeconds", strconv.Itoa(int(watchLimit/time.Second)))
@@ -87,6 +93,8 @@ func (w *watcher) watchOnce(ctx context.Context) error {
 			if !more {
 				return nil
 			}
+		case <-abandoned:
+			return errAbandoned
 		case <-quiet.C:
 			w.probe(ctx)
 			continue
@@ -104,9 +112,9 @@ func (w *watcher) watchOnce(ctx context.Context) error {
 	}
 }
 
-// probe sends a request if the server has been silent for a while. A timeout closes the
-// connection, which ends its watches. client-go would take 45 seconds to notice a silently dropped
-// connection. One probe serves all watches.
+// probe sends a request if the server has been silent for a while. After a failure, the
+// second attempt replaces the connection, which restarts its watches. client-go would take 45 seconds
+// to notice a silently dropped connection. One probe serves all watches.
 func (w *watcher) probe(ctx context.Context) {
 	if !w.probing.TryLock() {
 		return
@@ -115,9 +123,14 @@ func (w *watcher) probe(ctx context.Context) {
 	if w.connections.Quiet() < quietLimit/2 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	_, _ = w.get(ctx, recordName(w.prefix))
+	for range 2 {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		_, err := w.get(ctx, recordName(w.prefix))
+		cancel()
+		if err == nil {
+			return
+		}
+	}
 }
 
 // compare reports a change if a vote has disappeared.

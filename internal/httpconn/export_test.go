@@ -1,0 +1,3 @@
+package httpconn
+
+const FailureLimit = failureLimit
