@@ -40,7 +40,7 @@ func (s *Store) Clean(ctx context.Context) (dropped int, err error) {
 
 // lockDirs returns the directories of all locks, sorted and relative to the prefix.
 func (s *Store) lockDirs(ctx context.Context) ([]string, error) {
-	dirs, _, err := s.client.KV().Keys(s.prefix+locksDir, "/", s.query(ctx))
+	dirs, err := s.listKeys(ctx, s.prefix+locksDir, "/")
 	for i, dir := range dirs {
 		dirs[i] = strings.TrimPrefix(dir, s.prefix)
 	}

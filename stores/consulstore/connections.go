@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/quorumlock/quorum/internal/httpconn"
 )
 
 // Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200
@@ -16,13 +17,6 @@ const (
 	maxTxnRequests     = 16
 	maxSessionRequests = 32
 	maxWatchRequests   = 8 // each for votes and for wake keys
-)
-
-// A request that hits the agent's connection limit is retried with exponential backoff,
-// because another request will usually return a connection to the pool soon.
-const (
-	throttledPause   = 10 * time.Millisecond
-	throttledRetries = 5
 )
 
 // errNoSlot is the error of a request that timed out before it could be sent.
@@ -42,23 +36,51 @@ func (s slots) tryAcquire() bool {
 
 func (s slots) release() { <-s }
 
-// do sends a request once a slot is free.
-func (s slots) do(ctx context.Context, send func() error) error {
-	if !s.tryAcquire() {
+// doIn is like [Store.do], but first waits for a free slot.
+func (s *Store) doIn(ctx context.Context, limit slots, send func() error) error {
+	if !limit.tryAcquire() {
 		select {
-		case s <- struct{}{}:
+		case limit <- struct{}{}:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", errNoSlot, ctx.Err())
 		}
 	}
-	defer s.release()
-	for retry := 0; ; retry++ {
-		err := send()
-		pause := throttledPause << retry
-		if !throttled(err) || retry == throttledRetries || sleep(ctx, pause/2+rand.N(pause)) != nil {
-			return err
-		}
+	defer limit.release()
+	return s.do(ctx, send)
+}
+
+// do sends a request, and repeats it while it is throttled. It reconnects if the agent cannot serve
+// requests, because the agent's address may have moved to one that can.
+func (s *Store) do(ctx context.Context, send func() error) error {
+	err := s.throttle.Do(ctx, send)
+	if unavailable(err) {
+		s.connections.Reconnect()
 	}
+	return err
+}
+
+// listKeys returns the keys that start with prefix, up to the next separator if it is not empty.
+func (s *Store) listKeys(ctx context.Context, prefix, separator string) (keys []string, err error) {
+	if err := s.throttle.Admit(ctx, httpconn.MaxPause); err != nil {
+		return nil, err
+	}
+	err = s.do(ctx, func() (err error) {
+		keys, _, err = s.client.KV().Keys(prefix, separator, s.query(ctx))
+		return err
+	})
+	return keys, err
+}
+
+// listPairs returns the keys that start with prefix, with their values.
+func (s *Store) listPairs(ctx context.Context, prefix string) (pairs api.KVPairs, err error) {
+	if err := s.throttle.Admit(ctx, httpconn.MaxPause); err != nil {
+		return nil, err
+	}
+	err = s.do(ctx, func() (err error) {
+		pairs, _, err = s.client.KV().List(prefix, s.query(ctx))
+		return err
+	})
+	return pairs, err
 }
 
 // sleep waits until d has passed or ctx is done.
@@ -69,15 +91,6 @@ func sleep(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// checkAgent returns err, and reconnects if it shows that the agent cannot serve requests.
-// The agent's address may have moved to one that can.
-func (s *Store) checkAgent(err error) error {
-	if unavailable(err) {
-		s.connections.Reconnect()
-	}
-	return err
 }
 
 // query returns the options for one request. Reads are consistent, because a deposed leader

@@ -38,9 +38,12 @@ func explain(err error) (_ error, noEffect bool) {
 	if err == nil {
 		return nil, false
 	}
-	if throttled(err) {
+	if tooManyConnections(err) {
 		return fmt.Errorf("the agent accepts no more connections from this address; raise its limits.http_max_conns_per_client, "+
 			"or use HTTP/2 (consuls://): %w", err), true
+	}
+	if rateLimited(err) {
+		return fmt.Errorf("the request exceeded a rate limit; raise limits.rpc_rate on the agent or limits.request_limits on the servers: %w", err), true
 	}
 	text := err.Error()
 	for _, r := range rejections {
@@ -53,16 +56,6 @@ func explain(err error) (_ error, noEffect bool) {
 		}
 	}
 	return neterror.ExplainTLS(err), neterror.NotConnected(err) || errors.Is(err, errNoSlot)
-}
-
-// throttled reports whether the agent rejected a connection with status 429, without reading
-// the request. Consul's client reports only the body for a read transaction, and only the
-// status for a session renewal. If the rejection arrives before the request is written, net/http
-// reports neither.
-func throttled(err error) bool {
-	return err != nil && (strings.Contains(err.Error(), "too many concurrent connections") ||
-		strings.HasSuffix(err.Error(), "Unexpected response code: 429") ||
-		strings.HasSuffix(err.Error(), "readLoopPeekFailLocked: %!w(<nil>)"))
 }
 
 // unavailable reports whether the agent, or a proxy in front of it, responded with an error other

@@ -21,9 +21,9 @@ const identityKey = "quorum-server"
 // that the lookup is retried: the server may have just started.
 func (s *Store) server(ctx context.Context) (string, error) {
 	var id string
-	err := s.txnSlots.do(ctx, func() (err error) {
+	err := s.doIn(ctx, s.txnSlots, func() (err error) {
 		id, err = s.readIdentity(ctx)
-		return s.checkAgent(err)
+		return err
 	})
 	if lacksPermission(err) {
 		s.identityDenied.Store(true)
@@ -64,7 +64,11 @@ func (c *call) claimUnused(ctx context.Context, snap *snapshot, rec *model.Recor
 	if snap.recordIndex > 0 || c.Verb == request.Release {
 		return nil, nil
 	}
-	pair, _, err := c.client.KV().Get(identityKey, c.query(ctx))
+	var pair *api.KVPair
+	err := c.do(ctx, func() (err error) {
+		pair, _, err = c.client.KV().Get(identityKey, c.query(ctx))
+		return err
+	})
 	if denied(err) {
 		return nil, nil
 	}

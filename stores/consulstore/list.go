@@ -18,9 +18,9 @@ func (s *Store) List(ctx context.Context, r quorum.Request, _ string) (page quor
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
 	dir := s.prefix + locksDir
-	keys, _, err := s.client.KV().Keys(dir, "", s.query(ctx))
+	keys, err := s.listKeys(ctx, dir, "")
 	if err != nil {
-		return page, s.remote.Unsent(request.List, "", s.checkAgent(err))
+		return page, s.remote.Unsent(request.List, "", err)
 	}
 	for _, key := range keys {
 		name, part, _ := strings.Cut(strings.TrimPrefix(key, dir), "/")
@@ -43,7 +43,7 @@ func (s *Store) HighestCounter(ctx context.Context, r quorum.Request) (int64, er
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
 	prefix := s.prefix + locksDir
-	pairs, _, err := s.client.KV().List(prefix, s.query(ctx))
+	pairs, err := s.listPairs(ctx, prefix)
 	if err != nil {
 		return 0, s.remote.Unsent(request.ScanCounters, "", err)
 	}

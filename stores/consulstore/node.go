@@ -47,9 +47,9 @@ func (n *nodeAccess) denied() bool { return n.deniedAt.Load() != nil }
 func (s *Store) createSession(ctx context.Context, entry api.SessionEntry) (id string, onAgent bool, err error) {
 	create := func(node string) error {
 		entry.Node = node
-		return s.sessionSlots.do(ctx, func() (err error) {
+		return s.doIn(ctx, s.sessionSlots, func() (err error) {
 			id, _, err = s.client.Session().CreateNoChecks(&entry, s.writeOptions(ctx))
-			return s.checkAgent(err)
+			return err
 		})
 	}
 	if s.node.denied() {
@@ -76,10 +76,10 @@ func (s *Store) createSession(ctx context.Context, entry api.SessionEntry) (id s
 // registerNode adds sessionNode to the catalog. If the node exists, the request changes nothing and
 // needs no permission, so it also serves as a check for tokens that cannot read the catalog.
 func (s *Store) registerNode(ctx context.Context) error {
-	return s.sessionSlots.do(ctx, func() error {
+	return s.doIn(ctx, s.sessionSlots, func() error {
 		node := &api.CatalogRegistration{Node: sessionNode, Address: sessionNodeAddress, Datacenter: s.datacenter, SkipNodeUpdate: true}
 		_, err := s.client.Catalog().Register(node, s.writeOptions(ctx))
-		return s.checkAgent(err)
+		return err
 	})
 }
 

@@ -140,7 +140,11 @@ func (o dsnTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	query.Del("ns")
 	query.Del("partition")
 	r.URL.RawQuery = query.Encode()
-	return o.base.RoundTrip(r)
+	response, err := o.base.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	return checkThrottling(response)
 }
 
 // connections is the pool of a client that [Opener] created.

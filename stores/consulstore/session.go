@@ -2,6 +2,8 @@ package consulstore
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -61,12 +63,16 @@ func (s *Store) create(ctx context.Context, ttl time.Duration) (_ *session, err 
 // leader's term.
 func (s *Store) renew(ctx context.Context, of *session) (*session, error) {
 	at := s.clock.Now()
-	var entry *api.SessionEntry
-	err := s.sessionSlots.do(ctx, func() (err error) {
-		entry, _, err = s.client.Session().Renew(of.id, s.writeOptions(ctx))
-		return s.checkAgent(err)
+	var entries []struct{}
+	err := s.doIn(ctx, s.sessionSlots, func() error {
+		// Unlike Session.Renew, a raw request reports the reason for a failure.
+		_, err := s.client.Raw().Write("/v1/session/renew/"+of.id, nil, &entries, s.writeOptions(ctx))
+		if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
+			return nil
+		}
+		return err
 	})
-	if err != nil || entry == nil {
+	if err != nil || len(entries) == 0 {
 		return nil, err
 	}
 	renewed := *of

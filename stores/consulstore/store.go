@@ -36,6 +36,7 @@ type Store struct {
 	hooks testHooks
 
 	connections    httpconn.Tracker
+	throttle       httpconn.Throttle
 	identityDenied atomic.Bool // the ACL token may not use identityKey
 	node           nodeAccess
 	history        history
@@ -96,6 +97,7 @@ func New(name string, client *api.Client, options ...Option) (*Store, error) {
 		voteSlots: make(slots, maxWatchRequests), wakeSlots: make(slots, maxWatchRequests),
 		listing: newSharedListing(), created: time.Now(),
 	}
+	s.throttle.Rejected = throttled
 	s.reads, s.writes, s.polls = s.newBatcher(2, batchStall), s.newBatcher(3, batchStall), s.newBatcher(1, 0)
 	s.remote.Member, s.remote.Explain, s.remote.Identify = request.Member{Kind: "consul", Name: name}, explain, s.server
 	s.remote.Limits = quorum.Limits{
@@ -207,6 +209,9 @@ func (s *Store) newCall(v request.Verb, r *quorum.Request) *call {
 func (c *call) decider(ctx context.Context) *modelstore.Store {
 	if c.Request.MaxTTL > sessionMax {
 		return c.Reject(fmt.Errorf("%w: MaxTTL %v exceeds Consul's maximum session TTL of 24h", quorum.ErrInvalidTTL, c.Request.MaxTTL))
+	}
+	if err := c.admit(ctx); err != nil {
+		return c.Reject(err)
 	}
 	return c.Decider(ctx, c)
 }

@@ -111,9 +111,9 @@ func (s *Store) execute(ctx context.Context, txns ...*txn) error {
 		m := s.merge(txns)
 		var ok bool
 		var response *api.TxnResponse
-		err := s.txnSlots.do(ctx, func() (err error) {
+		err := s.doIn(ctx, s.txnSlots, func() (err error) {
 			ok, response, err = s.send(ctx, m.kind, m.ops)
-			return s.checkAgent(err)
+			return err
 		})
 		if err != nil {
 			return err

@@ -50,14 +50,14 @@ func (s *Store) CompleteValues(ctx context.Context, r quorum.Request, base int64
 func (s *Store) ListValues(ctx context.Context, r quorum.Request, _ string) (page quorum.Page, err error) {
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
-	keys, _, err := s.client.KV().Keys(s.prefix+valuesDir, "", s.query(ctx))
+	keys, err := s.listKeys(ctx, s.prefix+valuesDir, "")
 	for _, key := range keys {
 		name, _, _ := strings.Cut(strings.TrimPrefix(key, s.prefix+valuesDir), "/")
 		if name, err := url.QueryUnescape(name); err == nil {
 			page.Names = append(page.Names, name)
 		}
 	}
-	return page, s.remote.Wrap(request.Value, "", s.checkAgent(err))
+	return page, s.remote.Wrap(request.Value, "", err)
 }
 
 // valueServer adapts a Store to [modelstore.Texts].
@@ -108,7 +108,7 @@ func (s *Store) cleanValues(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	pairs, _, err := s.client.KV().List(s.prefix+valuesDir, s.query(ctx))
+	pairs, err := s.listPairs(ctx, s.prefix+valuesDir)
 	if err != nil {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -69,6 +70,9 @@ type watcher struct {
 }
 
 func (w *watcher) run(ctx context.Context) error {
+	if err := w.throttle.Admit(ctx, httpconn.MaxPause); err != nil {
+		return err
+	}
 	var wake wakeKey
 	if w.queues.Has(w.key) {
 		if err := w.readWakeKey(ctx, &wake); err != nil {
@@ -189,9 +193,14 @@ func (s *Store) listChanged(ctx context.Context, dir string, index uint64) (api.
 	ctx, cancel := context.WithTimeout(ctx, queryLimit+queryLimit/16+queryGrace)
 	defer cancel()
 	options := &api.QueryOptions{Datacenter: s.datacenter, WaitTime: queryLimit, WaitIndex: index}
-	pairs, meta, err := s.client.KV().List(s.prefix+dir, options.WithContext(s.connections.Trace(ctx)))
+	var pairs api.KVPairs
+	var meta *api.QueryMeta
+	err := s.do(ctx, func() (err error) {
+		pairs, meta, err = s.client.KV().List(s.prefix+dir, options.WithContext(s.connections.Trace(ctx)))
+		return err
+	})
 	if err != nil {
-		return nil, 0, s.checkAgent(err)
+		return nil, 0, err
 	}
 	return pairs, max(meta.LastIndex, 1), nil // a query with index 0 would not block
 }

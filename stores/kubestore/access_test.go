@@ -93,7 +93,7 @@ func TestServerErrorsAreExplained(t *testing.T) {
 				}
 				w := httptest.NewRecorder()
 				w.Header().Set("Content-Type", "application/json")
-				w.Header().Set("Retry-After", "1")
+				w.Header().Set("Retry-After", "60") // longer than the call's timeout
 				w.WriteHeader(c.code)
 				return w.Result(), json.NewEncoder(w).Encode(meta.Status{
 					TypeMeta: meta.TypeMeta{Kind: "Status", APIVersion: "v1"}, Status: meta.StatusFailure, Code: int32(c.code), Reason: c.is,

@@ -48,7 +48,9 @@
 // locally, and writes the Lease if its resource version is unchanged. It then rereads the record,
 // and decides again if that has changed. A conflict is never reported as a held lock. Delayed and
 // duplicated requests fail, because the resource version has changed. Requests that the API server
-// rejects with status 429 have no effect, and the error says so.
+// rejects with status 429 have no effect. They are repeated after the response's Retry-After, if the
+// call's timeout allows. New calls wait for the same time, but a renewal or release waits for at
+// most a thirtieth of the TTL.
 //
 // Acquire takes three round trips, and one when it is rejected. Extend takes two, and Release one.
 // The first Acquire of a new key takes two more. Reading or writing a lock's value takes two.

@@ -10,6 +10,7 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
@@ -21,12 +22,15 @@ func (s *Store) once(request *rest.Request) *rest.Request {
 	return request.Namespace(s.namespace).Resource(resource).MaxRetries(0)
 }
 
-// do sends a request. After a server error it reconnects, because the address may have moved
-// to an API server that works.
-func (s *Store) do(ctx context.Context, request *rest.Request) rest.Result {
+// do sends a request, and repeats it while it is throttled. After a server error it reconnects,
+// because the address may have moved to an API server that works.
+func (s *Store) do(ctx context.Context, request *rest.Request) (result rest.Result) {
+	err := s.throttle.Do(ctx, func() error {
+		result = request.Do(s.connections.Trace(ctx))
+		return result.Error()
+	})
 	var status kerrors.APIStatus
-	result := request.Do(s.connections.Trace(ctx))
-	if errors.As(result.Error(), &status) && status.Status().Code >= http.StatusInternalServerError {
+	if errors.As(err, &status) && status.Status().Code >= http.StatusInternalServerError {
 		s.connections.Reconnect()
 	}
 	return result
@@ -91,6 +95,9 @@ func (s *Store) remove(ctx context.Context, o *object) (done bool, err error) {
 // list reads one page of the Leases that match a field or label selector. next is the continuation
 // token, which is empty for the first page.
 func (s *Store) list(ctx context.Context, kind, selector, next string) (*coordination.LeaseList, error) {
+	if err := s.throttle.Admit(ctx, httpconn.MaxPause); err != nil {
+		return nil, err
+	}
 	var l coordination.LeaseList
 	request := s.once(s.client.Get()).Param(kind, selector).Param("limit", "200")
 	if next != "" {

@@ -31,6 +31,7 @@ type Store struct {
 	hooks testHooks
 
 	connections  httpconn.Tracker
+	throttle     httpconn.Throttle
 	history      modelstore.History
 	observed     observations
 	races        *modelstore.Races
@@ -78,7 +79,7 @@ func New(name string, client rest.Interface, namespace string, options ...Option
 		client: client, namespace: namespace, prefix: defaultPrefix,
 		clock: clock.System(), wall: time.Now, races: modelstore.NewRaces(),
 	}
-	s.connections.Drain = s.drain
+	s.connections.Drain, s.throttle.Rejected = s.drain, throttled
 	s.remote.Member, s.remote.Explain, s.remote.Identify = request.Member{Kind: "kube", Name: name}, explain, s.server
 	s.remote.Limits = quorum.Limits{
 		MinTTL:  MinTTL,
@@ -168,6 +169,9 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 // decider returns the model store that executes one call.
 func (s *Store) decider(ctx context.Context, v request.Verb, r *quorum.Request) *modelstore.Store {
 	c := &call{Store: s, Call: s.remote.Begin(v, r)}
+	if err := c.admit(ctx); err != nil {
+		return c.Reject(err)
+	}
 	return c.Decider(ctx, c)
 }
 

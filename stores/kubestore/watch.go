@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -69,7 +70,11 @@ func (w *watcher) watchOnce(ctx context.Context) error {
 	query := w.once(w.client.Get()).Param("fieldSelector", w.selector).Param("watch", "true").
 		Param("resourceVersion", list.ResourceVersion).
 		Param("timeoutSeconds", strconv.Itoa(int(watchLimit/time.Second)))
-	stream, err := query.Watch(ctx)
+	var stream watch.Interface
+	err = w.throttle.Do(limited, func() (err error) {
+		stream, err = query.Watch(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -125,7 +130,10 @@ func (w *watcher) probe(ctx context.Context) {
 	}
 	for range 2 {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-		_, err := w.get(ctx, recordName(w.prefix))
+		err := w.throttle.Admit(ctx, httpconn.MaxPause)
+		if err == nil {
+			_, err = w.get(ctx, recordName(w.prefix))
+		}
 		cancel()
 		if err == nil {
 			return

@@ -1,0 +1,89 @@
+package httpconn
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// A throttled request without Retry-After is repeated with exponential backoff.
+	firstBackoff = 10 * time.Millisecond
+	maxRetries   = 5
+	// MaxPause bounds the effect of one Retry-After header.
+	MaxPause = time.Minute
+)
+
+// Throttle delays the requests to a server that has asked for fewer of them. It is safe for
+// concurrent use.
+type Throttle struct {
+	// Rejected reports whether err shows that a request was throttled and had no effect, and
+	// returns the response's Retry-After, or 0 if it has none.
+	Rejected func(err error) (retryAfter time.Duration, ok bool)
+
+	mu         sync.Mutex
+	cause      error // the rejection that began the latest pause
+	from, till time.Time
+}
+
+// Do calls send, and repeats it a few times while it is throttled. If the next attempt could not
+// start before the deadline of ctx, Do returns the rejection immediately.
+func (t *Throttle) Do(ctx context.Context, send func() error) error {
+	for retry := 0; ; retry++ {
+		err := send()
+		if err == nil {
+			return nil
+		}
+		retryAfter, ok := t.Rejected(err)
+		if !ok {
+			return err
+		}
+		retryAfter = min(retryAfter, MaxPause)
+		t.pause(retryAfter, err)
+		backoff := firstBackoff << retry
+		if retry == maxRetries || !sleep(ctx, retryAfter+backoff/2+rand.N(backoff)) {
+			return err
+		}
+	}
+}
+
+func (t *Throttle) pause(d time.Duration, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := time.Now(); d > 0 && now.Add(d).After(t.till) {
+		t.cause, t.from, t.till = cause, now, now.Add(d)
+	}
+}
+
+// Admit delays a new call until the latest Retry-After has passed, but not beyond longest after
+// that response. If the deadline of ctx comes first, it returns that rejection immediately.
+func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
+	t.mu.Lock()
+	cause, end := t.cause, t.from.Add(min(t.till.Sub(t.from), longest))
+	t.mu.Unlock()
+	if cause == nil {
+		return nil
+	}
+	if left := time.Until(end); left > 0 && !sleep(ctx, left) {
+		return cause
+	}
+	return nil
+}
+
+// HolderPause returns the longest pause for the renewal or release of a vote with this TTL. A holder
+// that waited for every Retry-After would have too few attempts to keep its lock.
+func HolderPause(ttl time.Duration) time.Duration { return ttl / 30 }
+
+// sleep waits for d and returns true, unless ctx is done first or its deadline is too close.
+func sleep(ctx context.Context, d time.Duration) bool {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
+		return false
+	}
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
