@@ -28,6 +28,7 @@ var rejections = []struct {
 	{"Invalid Session TTL", "the servers' session_ttl_min exceeds the store's MinTTL; set both to the same value", quorum.ErrInvalidTTL, true},
 	{"Consul Enterprise feature", "this server does not support namespaces or partitions; remove them from the client's configuration",
 		quorum.ErrUnsupported, true},
+	{"path traversal", `this version of Consul rejects keys that contain ".."; use a prefix without consecutive dots`, nil, true},
 	{"too large", "the lock has too many readers or waiters for the server's transaction size limit", nil, true},
 	{"No path to datacenter", "the datacenter is unknown or unreachable; check its name", nil, true},
 	{"No cluster leader", "the cluster has no leader; check that a majority of its servers is running", nil, false},

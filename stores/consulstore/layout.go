@@ -35,6 +35,10 @@ func lockDir(name string) string {
 	return locksDir + strings.ReplaceAll(url.QueryEscape(name), ".", "%2E") + "/"
 }
 
+// fitsInURL reports whether the keys of a lock can be named in the path of a request. Consul 1.22
+// rejects a path that contains "..", even if the dots are escaped. Transactions accept any key.
+func fitsInURL(name string) bool { return !strings.Contains(name, "..") }
+
 // wakeKeysDir returns the key prefix of a lock's wake keys.
 func wakeKeysDir(name string) string {
 	return wakeDir + strings.TrimPrefix(lockDir(name), locksDir)

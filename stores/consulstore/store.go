@@ -234,7 +234,8 @@ const (
 
 // Prefix sets the prefix of all keys. The default is "quorum". It must consist of 1 to 128
 // letters, digits, dots, dashes, underscores and slashes. No slash-separated segment may be empty
-// or consist only of dots. Locks under different prefixes are independent.
+// or consist only of dots. Avoid consecutive dots, which Consul 1.22 rejects in listings and
+// watches. Locks under different prefixes are independent.
 func Prefix(prefix string) Option {
 	return func(s *Store) error {
 		const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_/"

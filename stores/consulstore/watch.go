@@ -34,6 +34,7 @@ const (
 // Watch implements [quorum.Watcher]. It writes nothing, and all watches of a Store together
 // use a bounded number of connections. If more than eight keys are watched, waiters are
 // still notified of their turn promptly, but the end of a vote may be reported a second late.
+// The same holds for a key that contains "..".
 func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.Wake)) error {
 	var mu sync.Mutex
 	w := &watcher{Store: s, key: r.Key, queued: make(signal, 1), moved: make(signal, 1), notify: func(wake quorum.Wake) {
@@ -163,7 +164,7 @@ func (w *watcher) readVotes(ctx context.Context) (ended bool, err error) {
 // first call does not wait.
 func (w *watcher) nextVotes(ctx context.Context) (pairs api.KVPairs, index uint64, err error) {
 	dir := lockDir(w.key) + votePart
-	if w.voteSlots.tryAcquire() {
+	if fitsInURL(w.key) && w.voteSlots.tryAcquire() {
 		defer w.voteSlots.release()
 		return w.listChanged(ctx, dir, w.votesIndex)
 	}
@@ -335,7 +336,7 @@ func (w *watcher) readWakeKey(ctx context.Context, wake *wakeKey) (err error) {
 	var pairs api.KVPairs
 	next := wakeKey{listing: w.listing.latest.Load()}
 	switch {
-	case w.wakeSlots.tryAcquire():
+	case fitsInURL(w.key) && w.wakeSlots.tryAcquire():
 		defer w.wakeSlots.release()
 		pairs, _, err = w.listChanged(ctx, key, wake.index)
 	case wake.index > 0:

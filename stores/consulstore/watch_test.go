@@ -2,7 +2,10 @@ package consulstore_test
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -117,4 +120,25 @@ func TestWokenWaiterAcquiresInTwoRoundTrips(t *testing.T) {
 	if n := requests.n.Load() - before; n > 4 { // one may be the watch's next query
 		t.Errorf("the waiter made %d requests after the notification, want at most 4", n)
 	}
+}
+
+// The interceptor validates paths as Consul 1.22 does.
+func TestKeyWithConsecutiveDotsCanBeWatched(t *testing.T) {
+	holder, node := fresh(t)
+	s := intercepted(t, node, func(r *http.Request) (*http.Response, error) {
+		if !strings.Contains(strings.ReplaceAll(r.URL.Path, "%2E", "."), "..") {
+			return nil, nil
+		}
+		t.Errorf("Consul 1.22 rejects the path %s", r.URL.Path)
+		w := httptest.NewRecorder()
+		http.Error(w, "invalid key name, path traversal is not allowed", http.StatusInternalServerError)
+		return w.Result(), nil
+	})
+	held, next := longRequest("range-1..9"), waiter(owner(), 1)
+	next.Key, next.TTL, next.MaxTTL, next.Claim = held.Key, held.TTL, held.MaxTTL, time.Minute
+	mustAcquire(t, holder, held)
+	wakes := watch(t, s, held.Key)
+	mustWait(t, s, next)
+	mustRelease(t, holder, held)
+	wantTurn(t, wakes, next)
 }
