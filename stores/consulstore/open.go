@@ -100,7 +100,9 @@ func newClient(dsn *url.URL) (*api.Client, *connections, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	config := &api.Config{Address: dsn.Host, Scheme: "http"}
+	// Without a token, Consul's client would read the file in CONSUL_HTTP_TOKEN_FILE. dsnTransport
+	// removes this one from every request.
+	config := &api.Config{Address: dsn.Host, Scheme: "http", Token: "placeholder"}
 	transport := &http.Transport{
 		MaxIdleConnsPerHost: idleConnections, IdleConnTimeout: time.Minute, TLSClientConfig: files,
 		ForceAttemptHTTP2:  true, // a custom TLS configuration would otherwise disable it

@@ -3,6 +3,7 @@ package consulstore_test
 import (
 	"errors"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -73,4 +74,9 @@ func TestTokenAsUserNameIsRejected(t *testing.T) {
 	if !errors.Is(err, quorum.ErrInvalidOption) || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("Open = %v, want ErrInvalidOption without the token", err)
 	}
+}
+
+func TestOpenerIgnoresTheTokenFileVariable(t *testing.T) {
+	t.Setenv("CONSUL_HTTP_TOKEN_FILE", filepath.Join(t.TempDir(), "missing"))
+	acceptance.Opened(t, consulstore.Opener(), "consul://127.0.0.1:1")
 }

@@ -80,8 +80,9 @@ type testHooks struct {
 // New returns a store that uses client. All clients of the store must use the same name. New
 // performs no I/O.
 //
-// The client's settings, such as its ACL token or Consul Enterprise namespace, apply to the store.
-// Namespaces and partitions are untested, and must be the same for all clients.
+// The client's ACL token and datacenter apply to the store. Do not set a Consul Enterprise namespace
+// or partition: they are not supported, because a namespace would apply to the store's sessions but
+// not to its transactions.
 func New(name string, client *api.Client, options ...Option) (*Store, error) {
 	if name == "" {
 		return nil, fmt.Errorf("%w: the store name is empty", quorum.ErrInvalidOption)
