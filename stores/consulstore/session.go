@@ -58,9 +58,10 @@ func (s *Store) create(ctx context.Context, ttl time.Duration) (_ *session, err 
 
 // renew renews a session. It returns nil if the session no longer exists.
 //
-// A deposed leader may still acknowledge a renewal. That is safe, because the next leader keeps
-// every session for twice its TTL from its election, which cannot precede the end of the old
-// leader's term.
+// A renewal is not linearizable: a deposed leader may still acknowledge it. That is safe for a
+// session that is [Store.fresh]. The next leader keeps the session for twice its TTL from its
+// election or from the last renewal that it saw, and one lost renewal extends a vote to less than
+// that. [Store.Extend] also needs a consistent read, which a deposed leader cannot serve.
 func (s *Store) renew(ctx context.Context, of *session) (*session, error) {
 	at := s.clock.Now()
 	var entries []struct{}
