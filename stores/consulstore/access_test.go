@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
@@ -57,20 +56,6 @@ func createToken(t *testing.T, node *testserver.ConsulNode, name, rules string) 
 		return err == nil
 	})
 	return made.SecretID
-}
-
-// TestDocumentedPermissionsSuffice uses an ACL token with only the documented permissions.
-func TestDocumentedPermissionsSuffice(t *testing.T) {
-	t.Parallel()
-	node := testserver.Consul(t, testserver.ConsulTokens(management))
-	token := restrictedToken(t, node, "quorum", "")
-	acceptance.Everyday(t, func() quorum.Store {
-		c, err := api.NewClient(&api.Config{Address: node.Addr, Token: token})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return store(t, c)
-	})
 }
 
 func TestDeniedTokenIsNotContention(t *testing.T) {

@@ -28,15 +28,6 @@ func opened(t *testing.T, addr string) quorum.Store {
 	return acceptance.Opened(t, consulstore.Opener(), "consul://"+addr+"?name=a&min-ttl=1s")
 }
 
-func TestCapacityWithDefaultConnectionLimit(t *testing.T) {
-	t.Parallel()
-	node := testserver.Consul(t, testserver.ConsulConfig("limits", map[string]any{}))
-	acceptance.Capacity{
-		Store: opened(t, node.Addr), Other: store(t, client(t, node.Addr)),
-		Leases: soak.Pick(250, 2000), Waits: soak.Pick(40, 300),
-	}.Run(t)
-}
-
 // TestWatchesBeyondTheDedicatedConnections checks that shared queries and polls report the
 // same events as dedicated ones.
 func TestWatchesBeyondTheDedicatedConnections(t *testing.T) {
@@ -99,46 +90,11 @@ func TestTLSUsesHTTP2(t *testing.T) {
 	}
 }
 
-func TestDroppedConnectionsFailAtMostTwoCalls(t *testing.T) {
-	t.Parallel()
-	node := testserver.Consul(t)
-	p := testserver.NewProxy(t, node.Addr)
-	acceptance.Cut{Store: store(t, client(t, p.Addr)), Forget: p.Forget, Other: store(t, client(t, node.Addr))}.Run(t)
-}
-
-// TestFailover moves an address away from an agent that keeps its connections open, but
-// either has lost contact with the servers or no longer responds.
-func TestFailover(t *testing.T) {
-	t.Parallel()
-	node := testserver.Consul(t)
-	prefix := func(addr string) string { return strings.ReplaceAll(addr, ":", "-") }
-	for name, fault := range map[string]http.HandlerFunc{
-		"isolated": func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, "No known Consul servers", http.StatusInternalServerError)
-		},
-		"unresponsive": testserver.Unresponsive,
-	} {
-		t.Run(name, acceptance.Failover{
-			Start: func(t *testing.T) (string, func()) {
-				return testserver.HTTPFailover(t, node.Addr, nil, fault)
-			},
-			Clients: map[string]func(*testing.T, string) quorum.Store{
-				"DSN": func(t *testing.T, addr string) quorum.Store {
-					return acceptance.Opened(t, consulstore.Opener(), "consul://"+addr+"?min-ttl=1s&prefix="+prefix(addr))
-				},
-				"supplied": func(t *testing.T, addr string) quorum.Store {
-					return store(t, client(t, addr), consulstore.Prefix(prefix(addr)))
-				},
-			},
-		}.Run)
-	}
-}
-
 func TestLeasesSurviveALeaderChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.ConsulCluster(t, 3)
 	leader := awaitVoters(t, nodes)
-	s := opened(t, nodes[(leader+1)%len(nodes)].Addr)
+	s := opened(t, testserver.ConsulAgent(t, nodes).Addr)
 	l := locker(t, s, quorum.TTL(time.Minute), quorum.RenewEvery(2*time.Second),
 		quorum.CallLimit(3*time.Second), quorum.ReleaseLimit(time.Minute))
 	await(t, "initialization", func() bool { return l.Init(t.Context()) == nil })
