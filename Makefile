@@ -46,7 +46,7 @@ sim: ## simulate the whole library for SIM_TIME (10m), starting at a seed that S
 sim-protocol: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORUM_SIM_SEEDS select the seeds
 	go test -timeout 10m -v ./internal/sim/...
 
-torture: ## inject the faults of SEED into real servers for TIME (30m); raise TTL (3s) on a busy machine
+torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); TTL=3s,6s repeats an inconclusive run
 	@scripts/servers git cc redis $(if $(filter redis,$(STORES)),,postgres etcd consul)
 	QUORUM_INTEGRATION=1 QUORUM_TORTURE=$(TIME) QUORUM_TORTURE_SEED=$(SEED) QUORUM_TORTURE_TTL=$(TTL) \
 		go test -vet=off -count=1 -timeout 0 -v -run '^TestTorture$$/$(STORES)' ./internal/test/mixed/torture

@@ -17,8 +17,8 @@ import (
 )
 
 // replaceServer replaces a member with the spare server while locks are held, using a procedure of
-// docs/operations.md. Workers of the current version follow the change without a restart.
-func (w *cluster) replaceServer(position int, procedure func(*cluster)) {
+// docs/operations.md. Workers that can follow the change are not restarted.
+func (w *cluster) replaceServer(position int, procedure func(*cluster) error) {
 	s, began := w.log.settings, clock.Machine().Now()
 	proxies := make([]*testserver.Proxy, len(w.proxies))
 	for i := range proxies {
@@ -28,8 +28,11 @@ func (w *cluster) replaceServer(position int, procedure func(*cluster)) {
 		w.configure(i)
 	}
 	w.names++
-	procedure(w)
+	w.log.aborted = procedure(w)
 	w.log.add(func() { w.log.changes = append(w.log.changes, fromTo(began, clock.Machine().Now())) })
+	if w.log.aborted != nil {
+		return
+	}
 
 	shutDown := testserver.Closed(w.t) // the removed server is reused at another address
 	for i := range w.proxies {
@@ -43,20 +46,24 @@ func (w *cluster) replaceServer(position int, procedure func(*cluster)) {
 	w.watch(position)
 }
 
-// applyChange runs `quorum change apply`. Released workers cannot follow, so they are stopped
-// while it runs.
-func (w *cluster) applyChange() {
-	w.eachReleased(w.terminate)
-	w.change("apply")
-	w.eachReleased(w.replaceList)
-	w.eachReleased(w.start)
+// applyChange runs `quorum change apply`. Workers that cannot follow are stopped while it runs.
+func (w *cluster) applyChange() error {
+	w.eachNonFollower(w.terminate)
+	if err := w.change("apply"); err != nil {
+		return err
+	}
+	w.eachNonFollower(w.replaceList)
+	w.eachNonFollower(w.start)
+	return nil
 }
 
-// changeInSteps runs the explicit steps, and restarts the released workers between them.
-func (w *cluster) changeInSteps() {
+// changeInSteps runs the explicit steps, and restarts the workers that cannot follow between them.
+func (w *cluster) changeInSteps() error {
 	for _, step := range []string{"joining", "opened"} {
-		w.change(step)
-		w.eachReleased(func(worker int) {
+		if err := w.change(step); err != nil {
+			return err
+		}
+		w.eachNonFollower(func(worker int) {
 			w.terminate(worker)
 			if step == "opened" { // with both lists, the first release always uses the joint set
 				w.replaceList(worker)
@@ -64,12 +71,12 @@ func (w *cluster) changeInSteps() {
 			w.start(worker)
 		})
 	}
-	w.change("done")
+	return w.change("done")
 }
 
 // change runs `quorum change` with the lists that are free of network faults. Like an operator, it
 // repeats a step that fails, because stores and holders can be slow on a loaded machine.
-func (w *cluster) change(step string) {
+func (w *cluster) change(step string) error {
 	const attempts = 3
 	s := w.log.settings
 	ctx, cancel := context.WithTimeout(w.t.Context(), attempts*responseLimit)
@@ -81,11 +88,11 @@ func (w *cluster) change(step string) {
 		cmd.Env = []string{} // no settings
 		out, err := cmd.CombinedOutput()
 		if err == nil {
-			return
+			return nil
 		}
 		w.t.Logf("quorum change %s: %v\n%s", step, err, out)
 	}
-	w.t.Fatalf("quorum change %s failed %d times", step, attempts)
+	return fmt.Errorf("quorum change %s failed %d times", step, attempts)
 }
 
 // files returns the paths of the old and the new list of stores for a row of proxies.
@@ -112,9 +119,9 @@ func (w *cluster) replaceList(row int) {
 	}
 }
 
-func (w *cluster) eachReleased(fn func(worker int)) {
+func (w *cluster) eachNonFollower(fn func(worker int)) {
 	for worker := range w.workers {
-		if w.log.settings.released(worker) {
+		if !w.log.settings.follows(worker) {
 			fn(worker)
 		}
 	}

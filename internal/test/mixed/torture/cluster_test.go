@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,6 +44,7 @@ type cluster struct {
 	clients []int                // the number of each worker's process
 	locks   *quorum.Locker       // on the last row of proxies
 	watches []context.CancelFunc // of each server
+	probes  sync.WaitGroup       // the goroutines of watches
 
 	command       string     // the current CLI
 	dir           string     // contains the lists of stores
@@ -101,7 +103,8 @@ func newCluster(t *testing.T, s settings, versions map[testserver.Release]progra
 	rows := s.workers + 1
 	w := &cluster{t: t, clients: upTo(s.workers), spare: newServer(t, "redis"), names: len(s.kinds), log: &record{
 		start: clock.Machine().Now(), settings: s,
-		attempts: map[[2]int]attempt{}, output: map[int][]string{}, killed: map[int]clock.Instant{}, logs: t.TempDir(),
+		attempts: map[[2]int]attempt{}, calls: map[[2]int]report.Call{},
+		output: map[int][]string{}, killed: map[int]clock.Instant{}, logs: t.TempDir(),
 	}, dsns: make([][]string, rows), newDSNs: make([][]string, rows), command: versions[""].command, dir: t.TempDir(), watches: make([]context.CancelFunc, len(s.kinds))}
 	for _, kind := range s.kinds {
 		w.servers = append(w.servers, newServer(t, kind))
@@ -128,7 +131,7 @@ func newCluster(t *testing.T, s settings, versions map[testserver.Release]progra
 		w.workers = append(w.workers, testserver.NewProgram(t, fmt.Sprint("worker ", i), func() *exec.Cmd {
 			stores, newStores := w.files(i)
 			config, err := json.Marshal(report.Config{
-				Client: w.clients[i], Worker: i, Stores: stores, NewStores: newStores, Follows: !s.released(i),
+				Client: w.clients[i], Worker: i, Stores: stores, NewStores: newStores, Follows: s.follows(i),
 				TTL: s.ttl, Resource: resource, Command: program.command,
 			})
 			if err != nil {
@@ -173,15 +176,17 @@ func (w *cluster) watch(position int) {
 	w.watches[position] = cancel
 	s := w.log.settings
 	locks := open(w.t, s, w.dsns[s.workers][position])
-	go func() { // ends with ctx
-		for ; ctx.Err() == nil; pause(ctx, report.Tick) {
-			began := clock.Machine().Now()
+	w.probes.Go(func() { // ends with ctx
+		// The interval includes the pause, because the proxies also stop if this process is delayed.
+		for last := clock.Machine().Now(); ctx.Err() == nil; pause(ctx, report.Tick) {
 			_, _ = locks.Inspect(ctx, "any")
-			if paused := report.PauseSpan(began, clock.Machine().Now(), s.ttl); paused != (span{}) {
-				w.log.add(func() { w.log.outages = append(w.log.outages, outage{paused, -1, position, "slow"}) })
+			now := clock.Machine().Now()
+			if paused := report.PauseSpan(last, now, s.ttl); paused != (span{}) {
+				w.log.add(func() { w.log.outages = append(w.log.outages, outage{paused, -1, position, true}) })
 			}
+			last = now
 		}
-	}()
+	})
 }
 
 // resource starts the protected resource. It rejects stale fencing tokens and records the writes
@@ -213,7 +218,7 @@ func (w *cluster) resource() (url string) {
 }
 
 // run executes the episodes. If one overruns, later ones are postponed to preserve the recovery
-// time between them.
+// time between them. It stops if a membership change cannot be completed.
 func (w *cluster) run(steps []episode, duration time.Duration) {
 	type edge struct {
 		at time.Duration
@@ -237,7 +242,9 @@ func (w *cluster) run(steps []episode, duration time.Duration) {
 	for _, e := range append(edges, edge{duration, func() {}}) {
 		pause(w.t.Context(), e.at-done)
 		done = max(done, e.at)
-		e.do()
+		if e.do(); w.log.aborted != nil {
+			return
+		}
 	}
 }
 
@@ -255,35 +262,68 @@ func (w *cluster) kill(worker int) {
 	w.clients[worker] += w.log.settings.workers
 }
 
-// finish stops the workers and checks the servers for leftover locks. It allows time for the
-// markers of membership changes, which are never released, to expire.
+// finish stops the workers and records the votes that they leave behind. Afterward, nothing changes
+// the record.
 func (w *cluster) finish() {
-	pause(w.t.Context(), recovery(w.log.settings)) // of the last fault
-	for _, worker := range w.workers {
-		worker.Terminate()
-	}
-	for end := time.Now().Add(time.Minute); ; pause(w.t.Context(), 500*time.Millisecond) {
-		if w.log.left = w.left(); len(w.log.left) == 0 || time.Now().After(end) {
-			return
+	s := w.log.settings
+	// Earlier releases and killed workers may leave votes, so those must expire first.
+	for i, worker := range w.workers {
+		if s.released(i) {
+			worker.Terminate()
 		}
 	}
+	pause(w.t.Context(), recovery(s)+s.voteLifetime())
+
+	// A vote has at least two thirds of its TTL left when its holder stops. The workers get half of
+	// that time to release their locks, and the listing gets the other half.
+	began := clock.Machine().Now()
+	var exits sync.WaitGroup
+	for _, worker := range w.workers {
+		exits.Go(worker.Terminate)
+	}
+	pause(w.t.Context(), s.ttl/3)
+	var left []string
+	complete := w.log.aborted == nil // otherwise the stores may reject w.locks
+	if complete {
+		left = w.votes()
+	}
+	shutdown := fromTo(began, clock.Machine().Now())
+	exits.Wait()
+	if complete {
+		left = append(left, w.blockedKeys()...)
+	}
+	for _, stop := range w.watches {
+		stop()
+	}
+	w.probes.Wait()
+	w.log.left, w.log.shutdown = left, shutdown
 }
 
-// left returns the locks that are still held, or that cannot be taken.
-func (w *cluster) left() (left []string) {
+// votes describes the keys that have a vote on any server. It skips the markers of membership
+// changes, which are left to expire.
+func (w *cluster) votes() (found []string) {
 	listing, err := w.locks.List(w.t.Context(), 0)
 	if err != nil || !listing.Complete {
 		return []string{fmt.Sprintf("cannot list the held keys: %v, %v", err, listing)}
 	}
 	for _, name := range listing.Names {
-		left = append(left, fmt.Sprintf("%s is %v: %+v", name.Key, name.Verdict, name.Stores))
-	}
-	for key := range w.log.byKey() {
-		lease, err := w.locks.TryAcquire(w.t.Context(), key)
-		if err != nil {
-			left = append(left, err.Error())
+		if !strings.HasPrefix(name.Key, "#change:") {
+			found = append(found, fmt.Sprintf("%s is %v: %+v", name.Key, name.Verdict, name.Stores))
 		}
-		_ = lease.Release(w.t.Context())
 	}
-	return left
+	return found
+}
+
+// blockedKeys describes the keys of the workers that a new client cannot acquire. It waits briefly,
+// because the queue entry of a killed waiter may remain.
+func (w *cluster) blockedKeys() (found []string) {
+	for key := range w.log.byKey() {
+		lease, err := w.locks.Acquire(w.t.Context(), key, quorum.Wait(w.log.settings.starvationLimit()))
+		if err == nil {
+			_ = lease.Release(w.t.Context()) // the servers are about to be deleted
+		} else {
+			found = append(found, err.Error())
+		}
+	}
+	return found
 }

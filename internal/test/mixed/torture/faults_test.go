@@ -15,9 +15,10 @@ import (
 
 // fault is an injectable failure. end may be nil.
 type fault struct {
-	name       string
-	begin, end func(w *cluster, e episode)
-	kinds      []string // of the servers that it applies to; nil for all
+	name        string
+	begin, end  func(w *cluster, e episode)
+	kinds       []string // of the servers that it applies to; nil for all
+	stopsWorker bool
 }
 
 // onProxies returns a fault of the network between workers and servers.
@@ -117,7 +118,7 @@ var changes = []fault{
 	replacement("dead server replaced in steps", true, (*cluster).changeInSteps),
 }
 
-func replacement(name string, dead bool, procedure func(*cluster)) fault {
+func replacement(name string, dead bool, procedure func(*cluster) error) fault {
 	return fault{
 		name: name,
 		begin: func(w *cluster, e episode) {
@@ -134,11 +135,11 @@ var workerFaults = []fault{
 	silence("worker cut off"),
 	cut,
 	{
-		name:  "worker paused",
+		name: "worker paused", stopsWorker: true,
 		begin: func(w *cluster, e episode) { w.workers[e.Workers[0]].Stall() },
 		end:   func(w *cluster, e episode) { w.workers[e.Workers[0]].Resume() },
 	}, {
-		name:  "worker killed",
+		name: "worker killed", stopsWorker: true,
 		begin: func(w *cluster, e episode) { w.kill(e.Workers[0]) },
 		end:   func(w *cluster, e episode) { w.workers[e.Workers[0]].Restart() },
 	},

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,26 +26,21 @@ type span = report.Span
 // attempt is one call of Acquire and the resulting lease.
 type attempt = report.Attempt
 
-// outage is an interval in which a server was unavailable to a worker, or the worker was not running.
-type outage struct {
-	span
-	Worker int // -1 for all workers
-	Server int // -1 for all servers
-	Why    string
-}
-
 // record is the history of a run. It is safe for concurrent use until it is checked.
 type record struct {
 	mu       sync.Mutex
 	start    clock.Instant
 	settings settings
-	attempts map[[2]int]attempt // by Client and ID
-	writes   quorumsim.History  // that the resource accepted
+	attempts map[[2]int]attempt     // by Client and ID
+	calls    map[[2]int]report.Call // by Client and ID
+	writes   quorumsim.History      // that the resource accepted
 	values   []report.Value
 	outages  []outage
 	changes  []span // of membership
+	aborted  error  // why a membership change ended the run early
 	usage    []report.Usage
-	left     []string              // locks that remained on the servers at the end
+	left     []string              // votes that remained on the servers at the end
+	shutdown span                  // from the termination of the current workers until those votes were listed
 	output   map[int][]string      // of the workers, other than reports
 	killed   map[int]clock.Instant // by client
 	logs     string                // the directory of the logs for quorum check
@@ -52,15 +48,45 @@ type record struct {
 
 // settings is the configuration of a run.
 type settings struct {
-	kinds           []string // of the servers
-	workers         int
-	releases        map[int]testserver.Release // by worker; the others run the current version
-	ttl             time.Duration              // also the MaxTTL
-	starvationLimit time.Duration              // the longest that a free lock may go ungranted
+	kinds    []string // of the servers
+	workers  int
+	releases map[int]testserver.Release // by worker; the others run the current version
+	ttl      time.Duration              // also the MaxTTL
 }
 
 // released reports whether a worker runs an earlier release, of which only safety is checked.
 func (s settings) released(worker int) bool { return s.releases[worker] != "" }
+
+// follows reports whether a worker can follow a membership change without a restart.
+func (s settings) follows(worker int) bool {
+	return s.releases[worker] != testserver.FirstRelease && s.releases[worker] != testserver.SecondRelease
+}
+
+// version names the code that a worker runs.
+func (s settings) version(worker int) string {
+	if s.released(worker) {
+		return s.releases[worker].String()
+	}
+	return "current"
+}
+
+// starvationLimit returns the longest time for which a free lock may go ungranted.
+func (s settings) starvationLimit() time.Duration { return 4 * s.ttl }
+
+// overtakingLimit returns how often a waiter may be overtaken. Requests can overtake each other on
+// the way to the stores, and a waiter can first have to wait for another one in its process.
+func (s settings) overtakingLimit() int { return 6 * s.workers }
+
+// voteLifetime returns how long a vote can remain without a renewal; see docs/stores.md.
+func (s settings) voteLifetime() time.Duration {
+	switch {
+	case slices.Contains(s.kinds, "consul"):
+		return 2*s.ttl + time.Second
+	case slices.Contains(s.kinds, "etcd"):
+		return s.ttl + time.Second
+	}
+	return s.ttl
+}
 
 func (s settings) quorum() int { return len(s.kinds)/2 + 1 }
 
@@ -86,12 +112,16 @@ func (r *record) printed(client int) *lines {
 			switch {
 			case got.Attempt != nil:
 				r.attempts[[2]int{client, got.Attempt.ID}] = *got.Attempt
+			case got.Call != nil:
+				r.calls[[2]int{client, got.Call.ID}] = *got.Call
 			case got.Value != nil:
 				r.values = append(r.values, *got.Value)
 			case got.Usage != nil:
 				r.usage = append(r.usage, *got.Usage)
 			case got.Paused != nil:
-				r.outages = append(r.outages, outage{*got.Paused, client % r.settings.workers, -1, "pause"})
+				r.outages = append(r.outages, outage{*got.Paused, r.worker(client), -1, true})
+			case got.Startup != nil:
+				r.outages = append(r.outages, outage{*got.Startup, r.worker(client), -1, false})
 			default:
 				r.log(client, line)
 			}
@@ -140,8 +170,8 @@ type lines struct {
 func (l *lines) Write(text []byte) (int, error) {
 	l.rest += string(text)
 	for {
-		line, rest, checkOutcome := strings.Cut(l.rest, "\n")
-		if !checkOutcome {
+		line, rest, complete := strings.Cut(l.rest, "\n")
+		if !complete {
 			return len(text), nil
 		}
 		l.rest = rest
@@ -153,6 +183,11 @@ func (l *lines) Write(text []byte) (int, error) {
 
 // addEpisode records when an episode happened.
 func (r *record) addEpisode(e episode, when span) {
+	if e.Fault.stopsWorker { // the probes allow as much time to catch up; see [report.PauseSpan]
+		when.Until = when.Until.Add(r.settings.ttl)
+		r.add(func() { r.outages = append(r.outages, outage{when, e.Workers[0], -1, false}) })
+		return
+	}
 	when.Until = when.Until.Add(r.settings.detectionTime())
 	if len(e.Workers) > 1 { // this includes processes that were started in the meantime
 		when.Until = when.Until.Add(recovery(r.settings))
@@ -160,7 +195,7 @@ func (r *record) addEpisode(e episode, when span) {
 	r.add(func() {
 		for _, worker := range e.Workers {
 			for _, server := range e.Servers {
-				r.outages = append(r.outages, outage{when, worker, server, e.Fault.name})
+				r.outages = append(r.outages, outage{when, worker, server, false})
 			}
 		}
 	})

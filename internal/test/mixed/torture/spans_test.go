@@ -3,7 +3,9 @@
 package torture
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/quorumlock/quorum/clock"
 )
@@ -13,8 +15,27 @@ type spans []span
 
 func fromTo(from, until clock.Instant) span { return span{From: from, Until: until} }
 
-// overlap reports whether two intervals overlap.
-func overlap(a, b span) bool { return a.From <= b.Until && b.From <= a.Until }
+// touches reports whether any of the intervals overlaps another one.
+func (s spans) touches(o span) bool {
+	i, _ := slices.BinarySearchFunc(s, o.From, func(piece span, at clock.Instant) int { return cmp.Compare(piece.Until, at) })
+	return i < len(s) && s[i].From <= o.Until
+}
+
+// within returns how much of a window the intervals cover.
+func (s spans) within(window span) (covered time.Duration) {
+	for _, piece := range s {
+		covered += max(0, min(piece.Until, window.Until).Sub(max(piece.From, window.From)))
+	}
+	return covered
+}
+
+// total returns the combined length of the intervals.
+func (s spans) total() (sum time.Duration) {
+	for _, piece := range s {
+		sum += piece.Duration()
+	}
+	return sum
+}
 
 // union returns the time that any of the intervals covers.
 func union(all spans) spans {

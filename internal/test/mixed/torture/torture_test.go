@@ -3,17 +3,20 @@
 package torture
 
 import (
+	"fmt"
 	"os"
-	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/quorumsim"
 )
 
 // TestTorture runs for the duration in QUORUM_TORTURE, with faults generated from
-// QUORUM_TORTURE_SEED. See `make torture`.
+// QUORUM_TORTURE_SEED. QUORUM_TORTURE_TTL lists one or more TTLs. An inconclusive run is repeated
+// with the next TTL, and the test fails if no run is conclusive. See `make torture`.
 func TestTorture(t *testing.T) {
 	text := os.Getenv("QUORUM_TORTURE")
 	if text == "" {
@@ -27,45 +30,80 @@ func TestTorture(t *testing.T) {
 	if err != nil {
 		t.Fatalf("QUORUM_TORTURE_SEED: %v", err)
 	}
-	ttl, err := time.ParseDuration(os.Getenv("QUORUM_TORTURE_TTL"))
-	if err != nil {
-		t.Fatalf("QUORUM_TORTURE_TTL: %v", err)
+	var ttls []time.Duration
+	for text := range strings.SplitSeq(os.Getenv("QUORUM_TORTURE_TTL"), ",") {
+		ttl, err := time.ParseDuration(text)
+		if err != nil || ttl <= 0 {
+			t.Fatalf("QUORUM_TORTURE_TTL: %q is not a positive duration", text)
+		}
+		ttls = append(ttls, ttl)
 	}
-	first, latest := testserver.FirstRelease, testserver.SecondRelease
-	versions := map[testserver.Release]programs{"": buildCurrent(t), first: buildRelease(t, first), latest: buildRelease(t, latest)}
-	for name, s := range map[string]settings{
-		"redis": {kinds: []string{"redis", "redis", "redis", "redis", "redis"}, workers: 6, releases: map[int]testserver.Release{4: latest, 5: first}},
-		"mixed": {kinds: []string{"redis", "redis", "postgres", "etcd", "consul"}, workers: 8, releases: map[int]testserver.Release{3: latest, 4: latest, 5: latest, 6: latest, 7: first}},
+	versions := map[testserver.Release]programs{"": buildCurrent(t)}
+	for _, release := range testserver.Releases {
+		versions[release] = buildRelease(t, release)
+	}
+	for name, kinds := range map[string][]string{
+		"redis": {"redis", "redis", "redis", "redis", "redis"},
+		"mixed": {"redis", "redis", "postgres", "etcd", "consul"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // they mostly wait
-			s.ttl, s.starvationLimit = ttl, 4*ttl
-			tolerated := 0 // availability violations of each kind
-			if os.Getenv("CI") != "" {
-				s.starvationLimit, tolerated = 3*s.starvationLimit, 10 // the machine may be slow and busy
-			}
-			w := newCluster(t, s, versions)
-			steps := plan(seed, duration, s)
-			w.run(steps, duration)
-			w.finish()
-			t.Log(w.log.summary(steps))
-			if len(w.log.values) == 0 {
-				t.Error("no worker completed a value operation")
-			}
-			seen := map[string]int{}
-			for _, v := range w.log.check() {
-				if seen[v.Check]++; seen[v.Check] <= 5 {
-					t.Log(v)
+			for _, ttl := range ttls {
+				// Faults last for multiples of the TTL, so a longer TTL needs more time for as many faults.
+				duration := time.Duration(float64(duration) * ttl.Seconds() / ttls[0].Seconds())
+				conclusive := false
+				t.Run(fmt.Sprint("TTL=", ttl), func(t *testing.T) {
+					t.Logf("to repeat this run: make torture STORES=%s TIME=%v TTL=%v SEED=%x", name, duration, ttl, seed)
+					reportVerdict(t, torture(t, newSettings(kinds, ttl), versions, seed, duration))
+					conclusive = true
+				})
+				if conclusive || t.Failed() {
+					return
 				}
 			}
-			for check, n := range seen {
-				if n > tolerated || !slices.Contains(availability, check) {
-					t.Errorf("%d violations: %s", n, check)
-				}
-			}
-			if len(seen) > 0 {
-				t.Logf("to reproduce: make torture STORES=%s TIME=%v TTL=%v SEED=%x", name, duration, ttl, seed)
-			}
+			t.Error("INCONCLUSIVE: the machine was too slow for every run; use an idle machine or a longer TTL")
 		})
 	}
+}
+
+// newSettings returns the settings for four current workers and one of each earlier release.
+func newSettings(kinds []string, ttl time.Duration) settings {
+	s := settings{kinds: kinds, ttl: ttl, workers: 4, releases: map[int]testserver.Release{}}
+	for _, release := range testserver.Releases {
+		s.releases[s.workers] = release
+		s.workers++
+	}
+	return s
+}
+
+// torture performs one run.
+func torture(t *testing.T, s settings, versions map[testserver.Release]programs, seed uint64, duration time.Duration) verdict {
+	w := newCluster(t, s, versions)
+	steps := plan(seed, duration, s)
+	w.run(steps, duration)
+	w.finish()
+	t.Log(w.log.summary(steps))
+	return w.log.judge()
+}
+
+// reportVerdict fails the test if the run has failed, and skips it if the run is inconclusive.
+func reportVerdict(t *testing.T, v verdict) {
+	switch {
+	case len(v.violations) > 0:
+		t.Errorf("violations: %v", logExamples(t, v.violations))
+	case len(v.doubts) > 0:
+		t.Skipf("inconclusive, because delays of the machine may have caused or hidden failures: %v", logExamples(t, v.doubts))
+	}
+}
+
+// logExamples logs a few findings of each check, and returns how many each check has.
+func logExamples(t *testing.T, all []quorumsim.Violation) map[string]int {
+	const examples = 5
+	seen := map[string]int{}
+	for _, found := range all {
+		if seen[found.Check]++; seen[found.Check] <= examples {
+			t.Log(found)
+		}
+	}
+	return seen
 }

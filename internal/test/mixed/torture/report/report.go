@@ -26,9 +26,11 @@ type Config struct {
 // Report is one line of a worker's output. Exactly one field is set.
 type Report struct {
 	Attempt *Attempt `json:",omitempty"` // replaces earlier reports of this attempt
+	Call    *Call    `json:",omitempty"` // replaces earlier reports of this call
 	Value   *Value   `json:",omitempty"`
 	Usage   *Usage   `json:",omitempty"`
 	Paused  *Span    `json:",omitempty"` // the process was paused or catching up
+	Startup *Span    `json:",omitempty"` // the process was starting and connecting
 }
 
 // Attempt is one call of Acquire and the resulting lease. Its times come from the machine's clock,
@@ -46,6 +48,20 @@ type Attempt struct {
 	Class     string        `json:",omitempty"` // the sentinel errors of package quorum that its final error matches
 	Text      string        `json:",omitempty"` // of that error
 	Definite  int           `json:",omitempty"` // the number of definite responses, according to that error
+}
+
+// Call is one call of Once, Do or Close.
+type Call struct {
+	ID     int
+	Client int
+	Method string
+	Key    string `json:",omitempty"`
+
+	Began clock.Instant
+	Ran   clock.Instant `json:",omitempty"` // when the job of Once succeeded; 0 if it did not
+	Ended clock.Instant `json:",omitempty"` // 0 while it is in progress
+	Class string        `json:",omitempty"` // as in [Attempt]
+	Text  string        `json:",omitempty"`
 }
 
 // Value is an observation of stored state that must never decrease.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"log"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/quorumlock/quorum/clock"
@@ -37,7 +39,12 @@ func (w *worker) runJobs(ctx context.Context) {
 		cmd.Stdout = os.Stdout
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-		_ = cmd.Run() // the lock may be held or unavailable
+		var messages bytes.Buffer
+		cmd.Stderr, cmd.WaitDelay = &messages, 10*w.TTL
+		_ = cmd.Run()                                            // the lock may be held or unavailable
+		if strings.Contains(messages.String(), "\ngoroutine ") { // the stack trace of a crash
+			log.Printf("quorum run crashed:\n%s", &messages)
+		}
 	}
 }
 

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command worker acquires locks in every mode and reports the results, until it receives SIGTERM.
-// The torture test builds it against both the current and a released version.
+// The torture test builds it against the current version and each earlier release.
 package main
 
 import (
@@ -61,7 +61,7 @@ func main() {
 			log.Fatal(err)
 		}
 	}
-	w.print(report.Report{Paused: &report.Span{From: began, Until: clock.Machine().Now().Add(w.TTL)}}) // allow for connecting
+	w.print(report.Report{Startup: &report.Span{From: began, Until: clock.Machine().Now().Add(w.TTL)}}) // allow for connecting
 	var all sync.WaitGroup
 	all.Go(func() { w.monitor(ctx) })
 	all.Go(func() { w.useValues(ctx) })
@@ -82,7 +82,19 @@ func main() {
 	all.Wait()
 	closing, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	_ = w.locks.Close(closing) // leftover votes are detected on the servers
+	_ = w.call("Close", "", func(*report.Call) error { return w.locks.Close(closing) })
+}
+
+// call reports the start and the outcome of a call, and returns its error.
+func (w *worker) call(method, key string, fn func(*report.Call) error) error {
+	c := &report.Call{ID: w.next(), Client: w.Client, Method: method, Key: key, Began: clock.Machine().Now()}
+	w.print(report.Report{Call: c})
+	err := fn(c)
+	if c.Ended, c.Class = clock.Machine().Now(), classOf(err); err != nil {
+		c.Text = err.Error()
+	}
+	w.print(report.Report{Call: c})
+	return err
 }
 
 func (w *worker) open(ctx context.Context, dsns []string) *quorum.Locker {
@@ -133,11 +145,12 @@ func (w *worker) followChanges(ctx context.Context) {
 
 // role is a pattern of lock usage that one goroutine repeats.
 type role struct {
-	key    string
-	shared bool          // acquire read locks
-	waits  time.Duration // the maximum wait
-	holds  time.Duration // the maximum of the random hold time
-	rests  time.Duration // the maximum pause between attempts
+	key     string
+	shared  bool          // acquire read locks
+	waits   time.Duration // the maximum wait
+	holds   time.Duration // the maximum of the random hold time
+	rests   time.Duration // the maximum pause between attempts
+	cancels time.Duration // if not zero, the maximum time after which the acquisition is canceled
 }
 
 // roles returns the roles of this process's goroutines. Uncontended keys show whether a free lock
@@ -148,6 +161,7 @@ func (w *worker) roles() []role {
 	return []role{
 		{key: own, waits: 5 * long, holds: 0, rests: 5 * short},
 		{key: own + "-try", rests: 10 * short},
+		{key: own + "-stop", waits: 5 * long, rests: 20 * short, cancels: 2 * time.Millisecond},
 		{key: own + "-kept", waits: 5 * long, holds: time.Hour},
 		{key: "line", waits: 5 * long, holds: short, rests: 5 * short},
 		{key: "line", waits: long / 3, holds: short, rests: long},
@@ -172,7 +186,12 @@ func (w *worker) cycle(ctx context.Context, r role) {
 	if r.shared {
 		options = append(options, quorum.Shared())
 	}
-	lease, err := w.locks.Acquire(ctx, r.key, options...)
+	acquiring, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if r.cancels > 0 {
+		defer time.AfterFunc(random(r.cancels), cancel).Stop()
+	}
+	lease, err := w.locks.Acquire(acquiring, r.key, options...)
 	if err != nil {
 		end(err)
 		return

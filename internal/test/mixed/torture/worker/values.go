@@ -23,23 +23,32 @@ func (w *worker) useValues(ctx context.Context) {
 	for ; ctx.Err() == nil; pause(ctx, random(w.TTL/2)) {
 		newest := time.Now().UnixNano() / int64(w.TTL)
 		w.runOnce(ctx, fmt.Sprint("once-", newest-rand.Int64N(keys)))
-		w.increment(ctx, fmt.Sprint("counter-", rand.IntN(keys)))
+		counter := fmt.Sprint("counter-", rand.IntN(keys))
+		_ = w.call("Do", counter, func(*report.Call) error { return w.increment(ctx, counter) }) // the checker judges the error
 	}
 }
 
 // runOnce reports 0 if it runs the job of key, and 1 when the job is known to have completed.
 func (w *worker) runOnce(ctx context.Context, key string) {
-	err := w.locks.Once(ctx, key, "tick", func(_ context.Context, lease *quorum.Lease) error {
-		return w.observe(lease, key, 0)
-	}, quorum.Wait(w.TTL))
+	err := w.call("Once", key, func(c *report.Call) error {
+		return w.locks.Once(ctx, key, "tick", func(_ context.Context, lease *quorum.Lease) error {
+			now := clock.Machine().Now()
+			err := w.observe(lease, key, 0)
+			if err == nil {
+				c.Ran = now
+				w.print(report.Report{Call: c})
+			}
+			return err
+		}, quorum.Wait(w.TTL))
+	})
 	if err == nil {
 		w.print(report.Report{Value: &report.Value{Key: key, N: 1, At: clock.Machine().Now()}})
 	}
 }
 
-// increment adds one to the value of key. Failures are expected during faults.
-func (w *worker) increment(ctx context.Context, key string) {
-	_ = w.locks.Do(ctx, key, func(ctx context.Context, lease *quorum.Lease) error {
+// increment adds one to the value of key.
+func (w *worker) increment(ctx context.Context, key string) error {
+	return w.locks.Do(ctx, key, func(ctx context.Context, lease *quorum.Lease) error {
 		text, err := lease.Value(ctx)
 		if err != nil {
 			return err
