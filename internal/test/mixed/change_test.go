@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -81,30 +82,45 @@ type storeSet struct {
 // site is a group of servers, their clients in this process, and the configuration file of
 // the CLI.
 type site struct {
-	t               *testing.T
-	dsns            map[string]string // by name
-	command, config string
-	set             storeSet
-	clients         []*quorum.Locker
+	t                       *testing.T
+	dsns                    map[string]string // by name
+	command, config         string
+	set                     storeSet
+	callLimit, releaseLimit time.Duration // of the clients
+	noCallLimitFlag         bool          // command is a release that lacks --call-limit
+	skipOnce                bool          // the workload runs no Once jobs
+	clients                 []*quorum.Locker
 }
 
 func newSite(t *testing.T, set storeSet) *site {
-	testserver.Integration(t)
-	dir := t.TempDir()
-	s := &site{t: t, dsns: map[string]string{}, command: filepath.Join(dir, "quorum"), config: filepath.Join(dir, "quorum.json"), set: set}
-	testserver.Build(t, "../../../cmd/quorum", s.command, ".")
+	s := &site{t: t, dsns: map[string]string{}, command: buildCommand(t), set: set, callLimit: changeCallLimit, releaseLimit: time.Minute}
 	testserver.SecondRelease.Command(t) // so that no build competes with the workload
 	namespace := newNamespace()
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		s.dsns[name] = redisServer(t).dsn(name, namespace)
 	}
 	s.dsns["etcd"], s.dsns["postgres"] = etcdServer(t).dsn("etcd", namespace), postgresServer(t).dsn("postgres", namespace)
-	for range 4 {
-		s.clients = append(s.clients, s.open(set))
-	}
-	acceptance.Initialize(t, s.clients[0])
-	s.writeConfig(s.config, set)
+	s.start()
 	return s
+}
+
+// buildCommand returns the path of the current CLI.
+func buildCommand(t *testing.T) string {
+	t.Helper()
+	testserver.Integration(t)
+	command := filepath.Join(t.TempDir(), "quorum")
+	testserver.Build(t, "../../../cmd/quorum", command, ".")
+	return command
+}
+
+// start initializes the current set, and creates its clients and the configuration file.
+func (s *site) start() {
+	for range 4 {
+		s.clients = append(s.clients, s.open(s.set))
+	}
+	acceptance.Initialize(s.t, s.clients[0])
+	s.config = filepath.Join(s.t.TempDir(), "quorum.json")
+	s.writeConfig(s.config, s.set)
 }
 
 func (s *site) dsnsOf(set storeSet) (dsns []string) {
@@ -121,7 +137,7 @@ func (s *site) open(set storeSet) *quorum.Locker {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	l, err := quorum.New(stores, quorum.TTL(set.maxTTL), quorum.MaxTTL(set.maxTTL), quorum.CallLimit(changeCallLimit), quorum.ReleaseLimit(time.Minute))
+	l, err := quorum.New(stores, quorum.TTL(set.maxTTL), quorum.MaxTTL(set.maxTTL), quorum.CallLimit(s.callLimit), quorum.ReleaseLimit(s.releaseLimit))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -132,7 +148,10 @@ func (s *site) open(set storeSet) *quorum.Locker {
 // writeConfig atomically writes a configuration with the current set and, if it differs, a new one.
 func (s *site) writeConfig(path string, to storeSet) {
 	s.t.Helper()
-	settings := map[string]any{"stores": s.dsnsOf(s.set), "max_ttl": s.set.maxTTL.String(), "call_limit": changeCallLimit.String()}
+	settings := map[string]any{"stores": s.dsnsOf(s.set), "max_ttl": s.set.maxTTL.String()}
+	if s.callLimit != 0 {
+		settings["call_limit"] = s.callLimit.String()
+	}
 	if to.names != s.set.names {
 		settings["new_stores"] = s.dsnsOf(to)
 	}
@@ -170,8 +189,11 @@ func (s *site) cli(ctx context.Context, program, config, subcommand string, args
 func (s *site) change(ctx context.Context, step string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, operationLimit)
 	defer cancel()
-	cmd := s.cli(ctx, s.command, s.config, "change", step, "--call-limit", "1s", "--wait", operationLimit.String())
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd := s.cli(ctx, s.command, s.config, "change", step, "--wait", operationLimit.String())
+	if !s.noCallLimitFlag {
+		cmd.Args = append(cmd.Args, "--call-limit", "1s")
+	}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // a shell makes background jobs ignore SIGINT
 	cmd.WaitDelay = time.Minute
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -181,6 +203,12 @@ func (s *site) change(ctx context.Context, step string) (string, error) {
 func (s *site) apply(to storeSet) {
 	s.t.Helper()
 	s.configure(to)
+	s.complete(to)
+}
+
+// complete runs `quorum change apply` for a configured change, and makes the new set the current one.
+func (s *site) complete(to storeSet) {
+	s.t.Helper()
 	out, err := s.change(s.t.Context(), "apply")
 	if stoppedForHolders(err) { // on a loaded machine, a client may need longer to follow
 		s.t.Logf("repeating quorum change apply:\n%s", out)
@@ -189,6 +217,20 @@ func (s *site) apply(to storeSet) {
 	if err != nil {
 		s.t.Fatalf("quorum change apply: %v\n%s", err, out)
 	}
+	s.retire(to)
+}
+
+// step runs a step of `quorum change` that must succeed.
+func (s *site) step(step string) {
+	s.t.Helper()
+	if out, err := s.change(s.t.Context(), step); err != nil {
+		s.t.Fatalf("quorum change %s: %v\n%s", step, err, out)
+	}
+}
+
+// retire replaces the old set with the new one after a change is done.
+func (s *site) retire(to storeSet) {
+	s.t.Helper()
 	s.awaitStage(to, quorum.ChangeDone)
 	s.set = to
 	s.writeConfig(s.config, to)
@@ -206,7 +248,7 @@ func (s *site) awaitStage(set storeSet, stage quorum.ChangeStage) {
 	acceptance.Poll(s.t, operationLimit, "the stage "+stage.String(), func() bool {
 		time.Sleep(100 * time.Millisecond)
 		report, err := quorum.Change(s.t.Context(), from, to, quorum.ChangeNone)
-		return err == nil && report.Stage == stage
+		return report != nil && report.Stage == stage && !errors.Is(err, quorum.ErrMismatch) // a server may be hung
 	})
 	_, _ = from.Close(s.t.Context()), to.Close(s.t.Context()) // they hold no locks
 }
@@ -215,24 +257,26 @@ func (s *site) awaitStage(set storeSet, stage quorum.ChangeStage) {
 func (s *site) abandon(to storeSet) {
 	s.t.Helper()
 	s.configure(to)
+	s.interruptAtJoined(to, "apply")
+	s.step("abandon")
+	s.awaitStage(to, quorum.ChangeOld)
+	s.writeConfig(s.config, s.set)
+	time.Sleep(s.set.maxTTL) // a lease that has not returned to the old set expires
+}
+
+// interruptAtJoined runs a step of a configured change, and interrupts it at the stage joined.
+func (s *site) interruptAtJoined(to storeSet, step string) {
+	s.t.Helper()
 	ctx, interrupt := context.WithCancel(s.t.Context())
 	var operator sync.WaitGroup
 	defer operator.Wait()
 	defer interrupt()
 	operator.Go(func() { // ends when it is interrupted
-		if out, err := s.change(ctx, "apply"); ctx.Err() == nil {
-			s.t.Errorf("quorum change apply ended before it was interrupted: %v\n%s", err, out)
+		if out, err := s.change(ctx, step); ctx.Err() == nil {
+			s.t.Errorf("quorum change %s ended before it was interrupted: %v\n%s", step, err, out)
 		}
 	})
 	s.awaitStage(to, quorum.ChangeJoined)
-	interrupt()
-	operator.Wait()
-	if out, err := s.change(s.t.Context(), "abandon"); err != nil {
-		s.t.Fatalf("quorum change abandon: %v\n%s", err, out)
-	}
-	s.awaitStage(to, quorum.ChangeOld)
-	s.writeConfig(s.config, s.set)
-	time.Sleep(s.set.maxTTL) // a lease that has not returned to the old set expires
 }
 
 // stopAtReleasedHolder checks that apply stops for a holder that knows only the old set, names it,
@@ -339,7 +383,9 @@ func startWorkload(s *site) *workload {
 		w.longestPause.Store(max(w.longestPause.Load(), int64(time.Since(last))))
 		last = time.Now()
 	})
-	w.repeat(500*time.Millisecond, w.tick)
+	if !s.skipOnce {
+		w.repeat(500*time.Millisecond, w.tick)
+	}
 	acceptance.Await(s.t, "a leader", func() bool { return w.terms.Load() > 0 })
 	w.awaitProgress()
 	return w
@@ -430,7 +476,10 @@ func (w *workload) once(l *quorum.Locker, tick int, runs *atomic.Int32) {
 func (w *workload) awaitProgress() {
 	w.t.Helper()
 	counts := func() []int {
-		all := []int{int(w.ticks.Load()), w.histories["uncontended"].Holds("0")}
+		all := []int{w.histories["uncontended"].Holds("0")}
+		if !w.skipOnce {
+			all = append(all, int(w.ticks.Load()))
+		}
 		for i := range w.clients {
 			all = append(all, w.histories["written"].Holds(fmt.Sprint(i)), w.histories["read"].Holds(fmt.Sprint(i)))
 		}
