@@ -74,3 +74,10 @@ func (d *deployment) isOpened(c *change) bool {
 	defer d.mu.Unlock()
 	return c.opened
 }
+
+// isConfigured reports whether c knows the change in progress, if there is one.
+func (d *deployment) isConfigured(c *client) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.change == nil || c.follows == d.change
+}

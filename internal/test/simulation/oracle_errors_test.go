@@ -138,6 +138,8 @@ func (op *operation) explainMismatch() *excuse {
 		return excuseSlotCount
 	case s.timeline.affected(op.client.process, window, unconfigured) != 0:
 		return excuseUnconfigured
+	case op.name == "Resume": // the lease may already be on the joint set
+		return excuseUnconfigured.when(!s.deployment.isConfigured(op.client))
 	case op.name == "Check":
 		return excuseStoreMissedChange.when(s.timeline.changing(s.from(0)) && s.timeline.disturbed(s.from(0)))
 	}
@@ -249,7 +251,9 @@ func (op *operation) judgeLeaderError(err error, leaders []*holding) {
 	switch {
 	case e != nil || kind != "ErrNoQuorum":
 	case len(leaders) > 0:
-		e = op.explainMissingVotes(leaders[0])
+		if e = op.explainMissingVotes(leaders[0]); e == nil { // the added stores lack the vote until the lease has moved
+			e = excuseStoresDisagree.when(s.timeline.changing(op.window()))
+		}
 	default:
 		s.history.locked(func() {
 			e = excuseStoresDisagree.when(s.history.anyCall(s.withStrayVotes(op.window()).since(minHold), func(o *call) bool { return o.workload == workElect }))
