@@ -67,7 +67,9 @@ func (c *client) work(r *random, workload feature) {
 // drawOptions selects the options that suit any acquisition.
 func (k *call) drawOptions() {
 	s, r := k.client.sim, k.random
-	k.hold = r.upTo(pick(r, 0, time.Second, 4*time.Second, 2*s.length))
+	if k.hold = r.upTo(pick(r, 0, time.Second, 4*time.Second, 2*s.length)); s.crowded() {
+		k.hold = 200 * time.Millisecond
+	}
 	if s.on.sometimes(r, useOptions, 2) {
 		k.ttl = pick(r, shortestTTL, s.timeline.lowestMaxTTL(s.instant()))
 		k.options = append(k.options, quorum.TTL(k.ttl))

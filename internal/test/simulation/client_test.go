@@ -74,7 +74,11 @@ func (c *client) start(r *random, from, to storeSet) {
 		return
 	}
 	names := s.on.among(workloadFeatures)
-	for range min(1+r.intN(3), 3*len(names)) { // the flag -without may disable all workloads
+	workers := 1 + r.intN(3)
+	if s.crowded() {
+		workers = 3
+	}
+	for i := 0; i < workers && len(names) > 0; i++ { // the flag -without may disable all workloads
 		r, name, pause := r.fork(), pick(r, names...), pick(r, time.Second, 3*time.Second, s.length/2)
 		c.workers.Go(func() {
 			for s.idle(s.working, r, 50*time.Millisecond+r.upTo(pause)) && !c.closing.Load() {

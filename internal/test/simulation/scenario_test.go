@@ -122,3 +122,9 @@ func (sc *scenario) longestMaxTTL() (longest time.Duration) {
 	}
 	return longest
 }
+
+// crowded reports whether the scenario is about contention: many workers that compete for the same
+// locks and hold them only briefly.
+func (sc *scenario) crowded() bool {
+	return sc.clients >= 3 && sc.length < 10*time.Second && len(sc.on.among(workloadFeatures)) == 1
+}
