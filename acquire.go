@@ -122,47 +122,64 @@ const (
 // A waiter that is rejected and cannot read the stage of a change tries again after stagePause.
 const stagePause = 500 * time.Millisecond
 
-// acquire acquires the lock, with a new lease for each retry.
-func (l *Locker) acquire(ctx context.Context, key string, s *settings) (lease *Lease, err error) {
-	begin, wait := s.clock.Now(), s.wait
-	p := &pendingAcquire{mayRepeat: wait == 0 || s.failOnOutage}
-	attempt := func(b *backend) error {
-		for {
-			if p.retry != retryNone {
-				s = s.forRetry(p.retry, wait, s.clock.Now().Sub(begin))
-				p = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry == retryMoved, place: p.place}
-			}
-			s = s.limitTTL(b.ttlLimit())
-			switch lease, err = b.acquireOnce(ctx, key, s, p); p.retry {
-			case retryNone:
-				return nil
-			case retryMoved:
-				return p.interruption
-			case retryRecovered:
-				b.quarantine.EndNow(ctx)
-			}
+// acquisition is one call of Acquire, which uses a new lease for each retry.
+type acquisition struct {
+	key      string
+	settings *settings       // of the latest lease
+	pending  *pendingAcquire // of the latest lease
+	begin    clock.Instant
+	wait     time.Duration // the limit of the whole call
+
+	lease *Lease // the result of the latest lease
+	err   error
+}
+
+// acquire acquires the lock on the set that the stores serve.
+func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, error) {
+	a := acquisition{key: key, settings: s, pending: &pendingAcquire{mayRepeat: s.wait == 0 || s.failOnOutage}, begin: s.clock.Now(), wait: s.wait}
+	limited := ctx // bounds the time between leases, which observe the limit themselves
+	if s.wait > 0 && l.change.Load() != nil {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, s.wait)
+		defer cancel()
+	}
+	var interruption error
+	for {
+		interruption = l.onCurrentSet(limited, func(b *backend) error { return a.runOn(ctx, b) })
+		if !errors.Is(interruption, errStageUnknown) || a.settings.wait == 0 || s.failOnOutage {
+			break
+		}
+		if !sleep(limited, stagePause) {
+			interruption = withEndCause(interruption, limited.Err())
+			break
 		}
 	}
+	if interruption != nil {
+		a.err = interruption
+		a.pending.failed.reportFailure(a.err)
+	}
+	if a.err != nil && a.wait > 0 && a.settings.wait == 0 { // the last lease began when the limit had elapsed
+		a.err = withEndCause(a.err, context.DeadlineExceeded)
+	}
+	return a.lease, a.err
+}
+
+// runOn continues the acquisition on one set. It returns an error only if a membership change may
+// have interrupted it; any other result is final.
+func (a *acquisition) runOn(ctx context.Context, b *backend) (interruption error) {
 	for {
-		failure := l.onCurrentSet(ctx, attempt)
-		if failure != nil && errors.Is(failure, errStageUnknown) && s.wait != 0 && !s.failOnOutage {
-			pause := stagePause
-			if wait > 0 {
-				pause = min(pause, wait-s.clock.Now().Sub(begin))
-			}
-			if sleep(ctx, pause) {
-				continue
-			}
-			failure = withEndCause(failure, ctx.Err())
+		if p := a.pending; p.retry != retryNone {
+			a.settings = a.settings.forRetry(p.retry, a.wait, a.settings.clock.Now().Sub(a.begin))
+			a.pending = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry == retryMoved, place: p.place}
 		}
-		if failure != nil {
-			err = failure
-			p.failed.reportFailure(err)
+		a.settings = a.settings.limitTTL(b.ttlLimit())
+		a.lease, a.err = b.acquireOnce(ctx, a.key, a.settings, a.pending)
+		switch a.pending.retry {
+		case retryNone, retryMoved:
+			return a.pending.interruption
+		case retryRecovered:
+			b.quarantine.EndNow(ctx)
 		}
-		if err != nil && wait > 0 && s.wait == 0 { // the last attempt began when Wait had elapsed
-			err = withEndCause(err, context.DeadlineExceeded)
-		}
-		return lease, err
 	}
 }
 

@@ -56,7 +56,7 @@ type ChangeStore struct {
 //	Change(ctx, from, to, ChangeOpened)  // they move to the new set
 //	Change(ctx, from, to, ChangeDone)
 //
-// ChangeOld abandons the change, which is possible until a store serves the new set. It needs only
+// ChangeOld abandons the change, which is possible until it begins to open the new set. It needs only
 // a quorum of the old set, so it also works if the new stores have failed or two conflicting
 // changes were started. No other Change may run at the same time. ChangeNone only queries the current
 // stage.
@@ -101,6 +101,11 @@ func Change(ctx context.Context, from, to *Locker, until ChangeStage) (*ChangeRe
 	}
 	old, _ := sides(from, to)
 	result, err := runChange(ctx, old, to, joint, until)
+	if err == nil && result.Conflict != nil {
+		// The run has since updated stores that served a set of an earlier change, or an outage has
+		// hidden which fingerprint the joint set has.
+		result, err = runChange(ctx, old, to, joint, until)
+	}
 	if err != nil {
 		return nil, &OpError{Op: "change", reasons: []error{err}}
 	}
@@ -122,7 +127,7 @@ func runChange(ctx context.Context, old *backend, to *Locker, c backendConfig, u
 	config := membership.Config{
 		From: joint.from, To: joint.to, Joint: joint.side(), Until: core.ChangeStage(until),
 		Stores: joint.changeStores(), Recovery: joint.recovery, Replicas: joint.replicas, Clock: to.defaults.clock,
-		Transport: &transport{set: joint.set, report: to.reports.emitRecovery},
+		Transport: &transport{set: joint.set, report: to.reports.emitRecovery}, Report: to.reports.emitRecovery,
 	}
 	config.Stores.Request.Limit = to.home.queryLimit()
 	if until >= ChangeJoining {
@@ -136,10 +141,9 @@ func runChange(ctx context.Context, old *backend, to *Locker, c backendConfig, u
 		}
 	}
 	result := membership.Run(ctx, config)
-	if result.Conflict != nil && until >= ChangeJoining { // a store may still serve a set of an earlier change
+	if result.Conflict != nil && until >= ChangeJoining {
 		old.catchUp.Run(ctx)
 		joint.catchUp.Run(ctx)
-		result = membership.Run(ctx, config)
 	}
 	return result, nil
 }
@@ -189,8 +193,8 @@ func changeOutcome(ctx context.Context, r membership.Result) (*ChangeReport, err
 	}
 	var reasons []error
 	switch {
-	case r.WorkErr != nil:
-		return report, workError(ctx, r.WorkErr)
+	case r.CopyErr != nil:
+		return report, copyError(ctx, r.CopyErr)
 	case r.Conflict != nil:
 		reasons = append(reasons, ErrMismatch, r.Conflict)
 	case !r.Finished:
@@ -207,8 +211,8 @@ func changeOutcome(ctx context.Context, r membership.Result) (*ChangeReport, err
 	return report, &OpError{Op: "change", Votes: unreachable, reasons: reasons}
 }
 
-// workError is the error of a change that could not copy the values or record its end.
-func workError(ctx context.Context, err error) error {
+// copyError is the error of a change that could not copy the values.
+func copyError(ctx context.Context, err error) error {
 	e := &OpError{Op: "change", reasons: []error{ErrNoQuorum, err}}
 	if errors.Is(err, replica.ErrNoDestination) {
 		e.reasons[0] = ErrUnsupported

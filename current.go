@@ -31,12 +31,14 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 			found = c.Refresh(ctx)
 		}
 		switch moved := l.moves.Load() != moves; {
+		case rejected && !moved && l.isClosed():
+			return withReasons(err, func(e *OpError) { e.reasons = []error{ErrClosed} })
 		case !moved && !following:
 			return err
-		case ctx.Err() != nil: // no reading has confirmed that a rejection is a configuration error
-			err = withReasons(err, func(e *OpError) { e.reasons = slices.DeleteFunc(e.reasons, isMismatch) })
-			return withEndCause(err, ctx.Err())
+		case ctx.Err() != nil:
+			return withEndCause(withReasons(err, dropRejection), ctx.Err())
 		case moved:
+			continue
 		case !rejected || found.Status == core.StatusMismatch:
 			return err
 		case found.Status == core.StatusServed && !repeated:
@@ -54,8 +56,13 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 // errStageUnknown explains a rejection that is an outage and not a configuration error.
 var errStageUnknown = errors.New("too few stores agree on the stage of the membership change; check the connections to the old and the new stores")
 
-// isMismatch reports whether a reason of an [OpError] is a configuration mismatch.
-func isMismatch(reason error) bool { return reason == ErrMismatch }
+// dropRejection removes the reasons that come from stores at another stage. Until the stage has been
+// read, they show neither a configuration error nor an outage.
+func dropRejection(e *OpError) {
+	if errors.Is(e, ErrMismatch) || hasOutcome(e.Votes, OutcomeMismatch) {
+		e.reasons = slices.DeleteFunc(e.reasons, func(reason error) bool { return reason == ErrMismatch || reason == ErrNoQuorum })
+	}
+}
 
 // rejectedBy returns [ErrMismatch] if any of the stores rejected the set. It lets onCurrentSet
 // repeat an operation that reports the errors of the stores in its result.

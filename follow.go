@@ -66,7 +66,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 			p.joint = previous.route.Load().joint.backendConfig
 			return p.lockerAt(ctx, last)
 		}
-		if !previous.mayEnd(last) {
+		if !previous.mayBeReplacedBy(p, last) {
 			return nil, changeInProgressError(last)
 		}
 		at := p.read(ctx)
@@ -173,16 +173,15 @@ func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Lo
 }
 
 // continuesAs reports whether c, which may be nil, is the change p and need not be replaced. last is
-// its latest reading. Before the change has begun, other Lockers for the same sets replace it,
+// its latest reading. Until the Locker has moved, other Lockers for the same sets replace it,
 // because they may have corrected addresses.
 func (c *followedChange) continuesAs(p *changePlan, last core.Location) bool {
 	if c == nil {
 		return false
 	}
 	r := c.route.Load()
-	sameSets := r.old.fingerprint == p.old.fingerprint() && r.new.fingerprint == p.new.fingerprint()
 	switch {
-	case !sameSets:
+	case !r.matches(p):
 		return false
 	case r.target() == core.PositionOld:
 		return c.Active() && c.from == p.from && c.to == p.to
@@ -190,17 +189,22 @@ func (c *followedChange) continuesAs(p *changePlan, last core.Location) bool {
 	return c.Active() || last.Done
 }
 
-// mayEnd reports whether the Locker may stop following c, which may be nil. last is its latest
-// reading. While the change may be in progress, it is not known which of its sets precedes the next.
-func (c *followedChange) mayEnd(last core.Location) bool {
+// matches reports whether r has the old and the new set of p.
+func (r *route) matches(p *changePlan) bool {
+	return r.old.fingerprint == p.old.fingerprint() && r.new.fingerprint == p.new.fingerprint()
+}
+
+// mayBeReplacedBy reports whether the Locker may follow p instead of c, which may be nil. last is c's
+// latest reading. While c may be in progress, it is not known which of its sets precedes the next.
+func (c *followedChange) mayBeReplacedBy(p *changePlan, last core.Location) bool {
 	if c == nil {
 		return true
 	}
-	switch c.route.Load().target() {
+	switch r := c.route.Load(); r.target() {
 	case core.PositionNew:
 		return true
 	case core.PositionOld:
-		return last.Settled || !c.Active() || c.to.isClosed()
+		return last.Settled || r.matches(p) || !c.Active() || c.to.isClosed()
 	}
 	return false
 }

@@ -219,6 +219,9 @@ func (l *Lease) Release(ctx context.Context) error {
 	if err := requireContext(ctx); err != nil {
 		return l.opError("release", err)
 	}
+	if l.backend().from.Set == nil { // only a release on a joint set depends on the stage; see isReleasedBy
+		return l.releaseOnce(ctx)
+	}
 	return l.locker.onCurrentSet(context.Background(), func(*backend) error { return l.releaseOnce(ctx) })
 }
 

@@ -164,6 +164,7 @@ func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 		}
 		q.members[i].want = wantNothing
 	}
+	q.scratch.calls = q.scratch.calls[:0] // calls that have not been sent yet have the indexes of the previous set
 	regrouped := q.cfg.Composite || cfg.Composite
 	members := make([]member, len(m.Sources))
 	for i, sources := range m.Sources {

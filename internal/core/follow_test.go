@@ -419,3 +419,25 @@ func TestMoveDoesNotRenewALeaseWithoutRenewal(t *testing.T) {
 		t.Errorf("at position %d, the lease sent %d requests and wakes at %v; want the new set, none and %v", l.Position(), len(calls), l.Next(), until)
 	}
 }
+
+func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
+	before := core.LeaseConfig{Config: config(3, 0), TTLLimit: leaseTTL}
+	before.Request.Order = core.InOrder
+	after := core.LeaseConfig{Config: config(1, 0), TTLLimit: leaseTTL}
+	l := core.NewLease(before)
+	l.Follow(core.PositionJoint)
+	l.Start(0)
+	for range 2 { // the second vote wins, and the lease then requests the third
+		c := l.Calls()[0]
+		l.Answer(0, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+	}
+	l.Retarget(0, core.PositionNew)
+	to, due := l.NextMove()
+	if !due {
+		t.Fatal("no move is due")
+	}
+	l.Move(0, core.Move{To: to, Config: &after, Sources: []core.Set{1}})
+	if calls := l.Calls(); len(calls) > 0 {
+		t.Errorf("the lease calls store %d of its previous set", calls[0].Store)
+	}
+}

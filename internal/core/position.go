@@ -35,7 +35,7 @@ type LocationStatus uint8
 
 // The statuses.
 const (
-	StatusUnknown   LocationStatus = iota // too few stores responded or serve any set
+	StatusUnknown   LocationStatus = iota // too few stores responded, or they disagree on the stage
 	StatusServed                          // the stores serve the set at Position
 	StatusMismatch                        // they serve no set of the change, or both the old and the new one
 	StatusUnrelated                       // the client's current set is not part of the change
@@ -73,7 +73,7 @@ func Locate(cfg SetChangeConfig, current uint64, members []Member) Location {
 		return Location{Position: PositionOld, Status: StatusServed, Settled: !cfg.metByBoth(r.joint | r.silent)}
 	case r.joint != 0 && cfg.metByBoth(r.joint|r.empty):
 		return Location{Position: PositionJoint, Status: StatusServed, Settled: true}
-	case cfg.Old.Met(r.old|open) || cfg.metByBoth(r.joint|open) || cfg.New.Met(r.new|open):
+	case cfg.Old.Met(r.old|open) || cfg.metByBoth(r.old|r.joint|r.new|open) || cfg.New.Met(r.new|open):
 		return Location{Position: at, Status: StatusUnknown}
 	}
 	return Location{Position: at, Status: StatusMismatch, Settled: true}

@@ -47,6 +47,7 @@ func TestLocate(t *testing.T) {
 		{"joined", from, "J J OJ J J J", served(core.PositionJoint)},
 		{"joined after data loss", from, "J J J - - J", served(core.PositionJoint)},
 		{"joined without the added stores", from, "J J J ? ? ?", unknown(core.PositionOld)},
+		{"old set after data loss", joint, "J J J O O J", unknown(core.PositionJoint)},
 		{"one store opened", joint, "J J J JN J J", served(core.PositionJoint)},
 		{"opened", from, "? ? ? JN JN ?", served(core.PositionNew)},
 		{"done", joint, "N N ? N N ?", done},

@@ -34,7 +34,11 @@ func (c SetChangeConfig) RetiredSet(sets Sets) (retired, fingerprint uint64, mat
 	case sets.Has(c.To):
 		return c.From, c.To, true
 	case sets.Has(c.From) && sets.N == 2 && !sets.Has(c.Joint) && sets != incomplete(c.From):
-		return sets.Of[0] ^ sets.Of[1] ^ c.From, c.From, true
+		other := sets.Of[0]
+		if other == c.From {
+			other = sets.Of[1]
+		}
+		return other, c.From, true
 	}
 	return 0, 0, false
 }
@@ -84,6 +88,10 @@ const changePause = time.Second
 // token before it stopped serving the old set. The high-water marks of an old quorum are read
 // after that point, and a quorum of the new set is raised above them. Tokens confirmed under the
 // joint set are already known to every new quorum.
+//
+// An abandon needs only an old quorum, so it cannot see whether the new set has been opened. An old
+// quorum therefore commits to the change first. Every abandon meets one of those stores, and no
+// request that opens the new set is sent, or can arrive late, while the change can be abandoned.
 type SetChange struct {
 	cfg      SetChangeConfig
 	task     changeTask
@@ -93,17 +101,21 @@ type SetChange struct {
 	wakeAt   clock.Instant
 	asked    Set
 	answered Set
+	updated  Set  // stores that executed an update in this round, even if a concurrent run was first
 	moved    bool // a store applied an update in this round
 
-	sets      [MaxMembers]Sets        // responses to the last survey
-	stages    [MaxMembers]ChangeStage // the stages that those responses imply
-	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
-	retired   Set                     // see Member
-	hung      Set                     // stores whose last call timed out; surveys do not wait for them
-	reachable Set                     // stores that responded to the last finished survey
-	stage     ChangeStage
-	joinedAt  clock.Instant // when a quorum of both sets was first seen at ChangeJoined
-	joined    bool          // joinedAt is set
+	sets         [MaxMembers]Sets        // responses to the last survey
+	stages       [MaxMembers]ChangeStage // the stages that those responses imply
+	silent       Set                     // stores that did not respond to the survey or that serve a foreign set
+	retired      Set                     // see Member
+	hung         Set                     // stores whose last call timed out; surveys do not wait for them
+	failing      Set                     // stores whose last update failed
+	stuck        Set                     // stores whose last two updates failed; they count as unresponsive
+	reachable    Set                     // stores that responded to the last finished survey
+	stage        ChangeStage
+	joinedAt     clock.Instant // when a quorum of both sets was first seen at ChangeJoined
+	joinedStores Set           // the stores that were seen then
+	joined       bool          // joinedAt is set
 
 	highest         int64 // highest step that an old store reported
 	ceiling         int64 // above the tokens of every store that was read
@@ -115,7 +127,7 @@ type SetChange struct {
 	raised          Set
 	initTried       Set  // added stores for which WorkInit has been done
 	initialized     Set  // added stores that vote
-	recorded        bool // WorkRecord has succeeded
+	recorded        bool // WorkRecord has been done
 	copied          bool // a quorum of the new set has the values
 	mayOpen         bool // the new set may be served
 	failed          bool
@@ -155,6 +167,9 @@ func (c *SetChange) At(store int) (stage ChangeStage, known, foreign bool) {
 	stage = c.stages[store]
 	return stage, !c.silent.Has(store) || c.reachable.Has(store), stage == changeForeign
 }
+
+// Stuck returns the stores that the change has skipped because they respond but cannot be updated.
+func (c *SetChange) Stuck() Set { return c.stuck }
 
 // Behind returns the stores of the new set that missed the change, because they did not respond or
 // serve a foreign set.
@@ -225,6 +240,9 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 		c.hung = c.hung.With(store)
 	}
 	c.answered = c.answered.With(store)
+	if c.task == taskMove && (a.Outcome == Granted || a.Outcome == Mismatch) {
+		c.updated = c.updated.With(store)
+	}
 	if a.Outcome == Granted {
 		switch c.task {
 		case taskSurvey:
@@ -255,11 +273,19 @@ func (c *SetChange) hasQuorum(stores Set) bool {
 func (c *SetChange) next(now clock.Instant) {
 	switch {
 	case c.task == taskSurvey:
+		c.silent |= c.stuck
 		c.recognizeLeftovers()
 		c.plan(now)
 		c.reachable = c.all() &^ c.silent
+		if c.task == taskPause {
+			c.failing, c.stuck = 0, 0 // they may have recovered by the next survey
+		}
 	case c.task == taskReadSteps:
 		c.raise(now)
+	case c.task == taskMove && c.updated != c.asked:
+		failed := c.asked &^ c.updated
+		c.failing, c.stuck = failed, c.stuck|c.failing&failed
+		c.survey(now)
 	case c.moved:
 		c.survey(now)
 	default:
@@ -269,7 +295,7 @@ func (c *SetChange) next(now clock.Instant) {
 
 // startTask begins a task and sets its timeout. Responses to earlier tasks are ignored from now on.
 func (c *SetChange) startTask(now clock.Instant, step changeTask, asked Set) {
-	c.task, c.asked, c.answered, c.moved = step, asked, 0, false
+	c.task, c.asked, c.answered, c.updated, c.moved = step, asked, 0, 0, false
 	c.wakeAt = now.Add(c.callLimit())
 	c.seq++
 }
@@ -337,6 +363,8 @@ func (c *SetChange) stageOf(sets Sets) ChangeStage {
 		return ChangeOld
 	case incomplete(c.cfg.To):
 		return ChangeDone
+	case committed(c.cfg.Joint):
+		return ChangeJoined
 	}
 	for s := ChangeNone; s <= ChangeDone; s++ {
 		if c.serves(s) == sets {
@@ -358,14 +386,10 @@ func (c *SetChange) between(from, to ChangeStage) Set {
 }
 
 // recognizeLeftovers finds the stores that missed only the last stage of the previous change, and so
-// still serve its joint set together with the old set. Earlier releases do not record retired sets,
-// but they mark the other stores as incomplete. If such stores form a quorum, the other change is
+// still serve its joint set together with the old set. If such stores form a quorum, that change is
 // still in progress.
 func (c *SetChange) recognizeLeftovers() {
-	leftovers := c.between(changeForeign, changeForeign) & c.reading().old
-	if c.serving(incomplete(c.cfg.From)) == 0 {
-		leftovers &= c.retired
-	}
+	leftovers := c.between(changeForeign, changeForeign) & c.reading().old & c.retired
 	for i := range c.cfg.Old.N() {
 		if leftovers.Has(i) && !c.cfg.Old.Met(leftovers) {
 			c.stages[i] = ChangeOld
@@ -397,8 +421,10 @@ func (c *SetChange) plan(now clock.Instant) {
 		return
 	}
 	c.updateStage(now)
+	if c.cfg.Work && c.oldServed() && !c.prepareAdded(now) {
+		return
+	}
 	switch until := c.cfg.Until; {
-	case c.cfg.Work && c.oldServed() && !c.prepareAdded(now):
 	case !c.mayOpen && (c.stage < ChangeJoining || until <= ChangeJoining && c.stage == ChangeJoining):
 		c.advance(now, ChangeJoining)
 	case !c.mayOpen && (c.stage < ChangeJoined || until <= ChangeJoined):
@@ -460,9 +486,13 @@ func (c *SetChange) updateStage(now clock.Instant) {
 			c.stage = s
 		}
 	}
+	// A store that has lost its data can be bound to the old set again, and complete an old quorum.
+	if r := c.reading(); c.joined && c.cfg.Old.Met(r.old|c.all()&^c.joinedStores) {
+		c.joined = false
+	}
 	// Stores that serve the new set too early do not count as joined.
-	if !c.joined && c.cfg.metByBoth(c.between(ChangeJoined, ChangeOpened)) {
-		c.joined, c.joinedAt = true, now
+	if stores := c.between(ChangeJoined, ChangeOpened); !c.joined && c.cfg.metByBoth(stores) {
+		c.joined, c.joinedAt, c.joinedStores = true, now, stores
 	}
 }
 
@@ -528,8 +558,7 @@ func (c *SetChange) prepare(now clock.Instant) {
 	case c.cfg.New.Met(c.raised) && c.cfg.Work && !c.copied:
 		c.startWork(now, WorkCopy, c.cfg.NewStores)
 	case c.cfg.New.Met(c.raised) || c.cfg.Bugs.has(BugChangeNoRaise):
-		c.mayOpen = true
-		c.advance(now, ChangeOpened)
+		c.commit(now)
 	default:
 		c.highest, c.ceiling, c.read, c.oldRead, c.voting, c.overdue = 0, 0, 0, 0, 0, false
 		asked := c.between(ChangeJoined, ChangeOpened)
@@ -539,6 +568,30 @@ func (c *SetChange) prepare(now clock.Instant) {
 			if asked.Has(i) {
 				c.send(i, ReadStep, func(r *Request) { r.withScan(c.cfg.ScanLimit) })
 			}
+		}
+	}
+}
+
+// commit makes an old quorum commit to the change, and then opens the new set.
+func (c *SetChange) commit(now clock.Instant) {
+	pending := c.serving(c.serves(ChangeJoined)) & c.cfg.OldStores
+	switch done := c.between(ChangeJoined, ChangeOpened) &^ pending; {
+	case c.cfg.Old.Met(done):
+		c.mayOpen = true
+		c.advance(now, ChangeOpened)
+	case c.cfg.Old.Met(done | pending):
+		c.update(now, pending, committed(c.cfg.Joint))
+	default:
+		c.pause(now, changePause)
+	}
+}
+
+// update makes stores serve sets, provided that they have not changed since the last survey.
+func (c *SetChange) update(now clock.Instant, stores Set, sets Sets) {
+	c.startTask(now, taskMove, stores)
+	for i := range c.cfg.Old.N() {
+		if stores.Has(i) {
+			c.send(i, Serve, func(r *Request) { r.Serve = &ServeOrder{c.sets[i], sets} })
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package core
 
-import "github.com/quorumlock/quorum/clock"
+import (
+	"cmp"
+
+	"github.com/quorumlock/quorum/clock"
+)
 
 // abandon abandons a change, so that all stores serve only the old set again. It also abandons
 // other changes from the same old set that have not passed ChangeJoining, because two such changes
@@ -8,7 +12,8 @@ import "github.com/quorumlock/quorum/clock"
 //
 // Joint clients need a quorum of the old set, and their votes remain until they expire. Only
 // clients of the new set could therefore hold a lock concurrently with clients of the old set. If
-// a store serves the new set and no quorum serves the old one, the change cannot be abandoned.
+// a store serves the new set and no quorum serves the old one, the change cannot be abandoned. The
+// same holds if the stores that have not committed to the change are too few for an old quorum.
 //
 // The old set is restored before the joint one is withdrawn, so that clients always have a set to
 // use, even if the abandon is interrupted.
@@ -29,14 +34,21 @@ func (c *SetChange) abandon(now clock.Instant) {
 		}
 	}
 	r := c.reading()
-	restored, joined, empty := c.cfg.Old.Met(r.old), c.between(ChangeJoined, ChangeJoined), r.empty&c.cfg.OldStores
+	restored, joined, empty := c.cfg.Old.Met(r.old), c.serving(c.serves(ChangeJoined)), r.empty&c.cfg.OldStores
+	mayBeOpen := c.serving(committed(c.cfg.Joint)) != 0 && !c.cfg.Old.Met(r.old|joined)
 	switch {
 	case c.between(ChangeOpened, ChangeDone) != 0 && !c.oldServed(), !c.cfg.Old.Met(c.all() &^ foreign):
 		c.finish(true)
+	case mayBeOpen && !c.cfg.Old.Met(r.old|joined|c.silent):
+		c.finish(true)
+	case mayBeOpen:
+		c.pause(now, changePause)
 	case !restored && joined != 0:
-		c.moveBack(now, joined, c.serves(ChangeJoining))
+		// The added stores come first, so that an earlier release, which opens the new set without
+		// committing, cannot do so afterwards.
+		c.update(now, cmp.Or(joined&^c.cfg.OldStores, joined), c.serves(ChangeJoining))
 	case restored && back != 0:
-		c.moveBack(now, back, old)
+		c.update(now, cmp.Or(back&c.cfg.OldStores, back), old) // joint clients need the added stores until they have returned
 	case restored && c.cfg.Work && !c.recorded:
 		c.startWork(now, WorkRecord, c.cfg.OldStores&r.old)
 	case restored:
@@ -48,22 +60,7 @@ func (c *SetChange) abandon(now clock.Instant) {
 		c.finish(true)
 	default:
 		// The new set was never opened, so the empty stores were not erased after a completed change.
-		c.moveBack(now, empty, old)
-	}
-}
-
-// moveBack makes the given stores serve sets. Stores outside the old set come first, so that a
-// delayed request or a concurrent change cannot open the new set on them; that change then detects
-// that a quorum serves the old set again.
-func (c *SetChange) moveBack(now clock.Instant, stores Set, sets Sets) {
-	if outside := stores &^ c.cfg.OldStores; outside != 0 {
-		stores = outside
-	}
-	c.startTask(now, taskMove, stores)
-	for i := range c.cfg.Old.N() {
-		if stores.Has(i) {
-			c.send(i, Serve, func(r *Request) { r.Serve = &ServeOrder{c.sets[i], sets} })
-		}
+		c.update(now, empty, old)
 	}
 }
 

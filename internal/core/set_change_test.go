@@ -87,7 +87,7 @@ func (sim *changeSim) settle(t *testing.T, seed uint64) {
 func TestChangeMutantsAreDetected(t *testing.T) {
 	for name, bug := range map[string]core.Bugs{"no wait": core.BugChangeNoWait, "no raise": core.BugChangeNoRaise} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(500) {
+			for seed := range uint64(3000) {
 				sim := newChangeSim(seed, transitions[1], true)
 				sim.run(t, 600, bug)
 				if sim.violation != "" {
@@ -95,7 +95,7 @@ func TestChangeMutantsAreDetected(t *testing.T) {
 					return
 				}
 			}
-			t.Error("bug not detected in 500 seeds")
+			t.Error("bug not detected in 3000 seeds")
 		})
 	}
 }

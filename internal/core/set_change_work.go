@@ -31,7 +31,7 @@ func (c *SetChange) Work() (ChangeWork, Set) {
 // must not wait for the others.
 func (c *SetChange) Responsive() Set { return c.all() &^ c.silent }
 
-// WorkDone resumes the change. succeeded holds the stores for which the work succeeded. Failed work
+// WorkDone resumes the change. succeeded holds the stores for which the work succeeded. A failed copy
 // is requested again, unless another SetChange has done it meanwhile.
 func (c *SetChange) WorkDone(now clock.Instant, succeeded Set) {
 	switch c.work {
@@ -40,7 +40,7 @@ func (c *SetChange) WorkDone(now clock.Instant, succeeded Set) {
 	case WorkCopy:
 		c.copied = succeeded != 0
 	case WorkRecord:
-		c.recorded = succeeded != 0
+		c.recorded = true
 	}
 	c.survey(now)
 }
@@ -56,8 +56,14 @@ func (c *SetChange) startWork(now clock.Instant, work ChangeWork, stores Set) {
 func (c *SetChange) prepareAdded(now clock.Instant) bool {
 	responsive := c.Responsive()
 	added := responsive &^ c.cfg.OldStores
+	if !c.cfg.New.Met(responsive) { // the new set may be mistyped, so no store is bound to it yet
+		c.pause(now, changePause)
+		return false
+	}
+	if c.moveStores(now, added, ChangeJoining) {
+		return false
+	}
 	switch {
-	case c.moveStores(now, added, ChangeJoining):
 	case added&^c.initTried != 0:
 		c.startWork(now, WorkInit, added&^c.initTried)
 	case !c.cfg.New.Met(responsive & (c.cfg.OldStores | c.initialized)):

@@ -57,12 +57,20 @@ func (s Sets) String() string {
 // configuration is outdated.
 func incomplete(set uint64) Sets { return SetsOf(set, ^set) }
 
+// committed returns the sets that an old store serves once it has committed to opening the new set:
+// the joint set and a derived marker that no client uses.
+func committed(joint uint64) Sets { return SetsOf(joint, joint^0x5555555555555555) }
+
+// Abandoned returns the fingerprint under which an abandoned joint set is recorded as retired. It
+// differs from that of a completed change, because the same change may be started again.
+func Abandoned(joint uint64) uint64 { return ^joint }
+
 // Member is a store's response to a query for the sets that it serves.
 type Member struct {
 	Answered bool
 	Serves   Sets
 	// Retired reports that the store records the set that [SetChangeConfig.RetiredSet] names as
-	// retired. A change records that when it has opened the new set or was abandoned.
+	// retired. A change records that when it has opened the new set.
 	Retired bool
 }
 

@@ -36,6 +36,7 @@ type Config struct {
 	Recovery        *recovery.Client
 	Replicas        *replica.Set
 	Clock           clock.Clock
+	Report          func(recovery.Notice)
 	// OnProgress receives each new stage, and the time until the leases of the old set have
 	// expired. It may be nil.
 	OnProgress func(stage core.ChangeStage, left time.Duration)
@@ -47,7 +48,7 @@ type Result struct {
 	Stores   []Store
 	Finished bool  // the run was not interrupted
 	Conflict error // why the change cannot continue with these sets
-	WorkErr  error // why the values could not be copied, or the change could not be recorded
+	CopyErr  error // why the values could not be copied
 }
 
 // Store is the state of one store.
@@ -90,13 +91,13 @@ func Run(ctx context.Context, cfg Config) Result {
 	})
 	err := c.run(ctx)
 	r := c.result()
-	r.WorkErr = err
+	r.CopyErr = err
 	return r
 }
 
 // run drives the state machine until it finishes or ctx is canceled, and performs the work that it
-// requests. Work also fails if a concurrent run has advanced the stores, so run returns an error only
-// if the machine requests the same work after another survey and it fails again.
+// requests. A copy also fails if a concurrent run has advanced the stores, so run returns its error
+// only if the machine requests it again after another survey.
 func (c *change) run(ctx context.Context) error {
 	defer func() {
 		c.driver.Stop()
@@ -105,7 +106,7 @@ func (c *change) run(ctx context.Context) error {
 		c.OnProgress = nil // late responses report nothing
 	}()
 	c.driver.Do(c.machine.Start)
-	failed := core.WorkNone
+	failed := false
 	for {
 		select {
 		case <-c.done:
@@ -115,10 +116,10 @@ func (c *change) run(ctx context.Context) error {
 		case w := <-c.workDue:
 			succeeded, err := c.perform(ctx, w)
 			if err != nil {
-				if failed == w.kind || ctx.Err() != nil {
+				if failed || ctx.Err() != nil {
 					return err
 				}
-				failed = w.kind
+				failed = true
 			}
 			c.driver.Do(func(now clock.Instant) {
 				c.working = false
@@ -135,7 +136,7 @@ func (c *change) Observed() bool { return false }
 func (c *change) Settled(now clock.Instant) func() {
 	if kind, stores := c.machine.Work(); kind != core.WorkNone && !c.working {
 		c.working = true
-		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive(), members: c.machine.Members()}
+		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive()}
 	}
 	stage, left := c.machine.Stage(), c.machine.Left(now)
 	progressed := c.OnProgress != nil && (stage != c.reportedStage || left > 0 && !c.reportedWaiting)
@@ -158,6 +159,8 @@ func (c *change) Settled(now clock.Instant) func() {
 	}
 }
 
+var errStuck = errors.New("it responds, but its stage cannot be updated; check that it accepts writes")
+
 func (c *change) result() Result {
 	c.driver.Lock()
 	defer c.driver.Unlock()
@@ -168,7 +171,9 @@ func (c *change) result() Result {
 		s := Store{Name: m.Name, Old: c.old.Has(i), New: c.new.Has(i), Foreign: servesOther, Behind: c.machine.Behind().Has(i)}
 		if servesOther {
 			foreign = append(foreign, strconv.Quote(s.Name))
-		} else if s.Stage = stage; !known {
+		} else if s.Stage = stage; c.machine.Stuck().Has(i) {
+			s.Err = errStuck
+		} else if !known {
 			if s.Err = c.driver.Last(i).Err; s.Err == nil {
 				s.Err = fanout.ErrPending
 			}
@@ -186,11 +191,12 @@ func (c *change) result() Result {
 func (c *change) failure(foreign string) error {
 	switch {
 	case foreign == "":
-		return errors.New("some stores already use the new set, so this change cannot be abandoned; complete it, then change back")
+		return errors.New("the new set may already be in use, so this change cannot be abandoned; complete it, then change back")
 	case c.machine.Rival():
 		return fmt.Errorf("%s: another change from the same set is in progress or was interrupted; complete or abandon that change first", foreign)
 	}
-	return fmt.Errorf("%s belongs to neither the old nor the new set; no further changes were made", foreign)
+	return fmt.Errorf("%s belongs to neither the old nor the new set; no further changes were made; "+
+		"if it was added by an unfinished change, abandon that change", foreign)
 }
 
 // changeTransport adds the records of retired sets to a survey, and keeps a store's values complete

@@ -4,18 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/recovery"
 	"github.com/quorumlock/quorum/internal/replica"
 )
 
 // work is one piece of [core.ChangeWork].
 type work struct {
 	kind       core.ChangeWork
-	stores     core.Set      // the stores that it concerns
-	responsive core.Set      // the stores that it may wait for
-	members    []core.Member // from the last survey
+	stores     core.Set // the stores that it concerns
+	responsive core.Set // the stores that it may wait for
 }
 
 // perform does the work and returns the stores for which it succeeded. An error means that the
@@ -30,7 +32,8 @@ func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
 		}
 		return w.stores, nil
 	}
-	return c.record(ctx, w)
+	c.record(ctx, w)
+	return w.stores, nil
 }
 
 // initAdded lets added stores vote immediately, so that joint clients need not wait for MaxTTL, and
@@ -43,7 +46,7 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 	added.Stores = pick(c.Recovery.Stores, w.stores)
 	end := added.PrepareInit(ctx)
 	oldServed := func(members []core.Member) bool { return c.Stores.Sets.Old.Met(serving(members, c.From.Fingerprint)) }
-	if w.members = c.Stores.read(ctx, c.old&w.responsive, oldServed); !oldServed(w.members) {
+	if !oldServed(c.Stores.read(ctx, c.old&w.responsive, oldServed)) {
 		return 0
 	}
 	voting = succeeded(w.stores, added.Apply(ctx, nil, end))
@@ -57,35 +60,37 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 	return voting
 }
 
-// record records the sets that the change has retired. One store suffices, because a record is
-// only ever used as evidence. An abandon succeeds even without it.
-func (c *change) record(ctx context.Context, w work) (core.Set, error) {
+// recordAttempts is how often a record is sent to a store.
+const recordAttempts = 2
+
+// record records the sets that the change has retired. Records only help clients and stores to catch
+// up, so the change continues without them.
+func (c *change) record(ctx context.Context, w work) {
 	set, retired := c.To.Fingerprint, []uint64{c.From.Fingerprint, c.Joint.Fingerprint}
 	if c.Until == core.ChangeOld {
-		set, retired = c.From.Fingerprint, retired[1:]
+		set, retired = c.From.Fingerprint, []uint64{core.Abandoned(c.Joint.Fingerprint)}
 	}
 	write := func(ctx context.Context, s Server) (_ struct{}, err error) {
-		for _, r := range retired {
-			if err = replica.Retire(ctx, c.Stores.values(s, set, 0), r); err != nil {
+		for range recordAttempts {
+			if err = replica.Retire(ctx, c.Stores.values(s, set, 0), retired); err == nil {
 				break
 			}
 		}
 		return struct{}{}, err
 	}
-	var errs []error
 	servers := pick(c.Stores.Servers, w.stores)
-	for i, r := range fanout.All(ctx, c.Recovery.SlowLimit, servers, write) {
-		if r.Err == nil || errors.Is(r.Err, replica.ErrUnsupported) || c.Until == core.ChangeOld {
-			return w.stores, nil
-		}
-		errs = append(errs, fmt.Errorf("store %q: %v", servers[i].Name(), r.Err))
+	replies := fanout.All(ctx, c.Recovery.SlowLimit, servers, write)
+	recorded := func(r fanout.Reply[struct{}]) bool { return r.Err == nil || errors.Is(r.Err, replica.ErrUnsupported) }
+	if len(replies) > 0 && !slices.ContainsFunc(replies, recorded) && c.Until != core.ChangeOld && ctx.Err() == nil {
+		c.Report(recovery.Notice{Kind: recovery.Advice, Store: servers[0].Name(), Err: fmt.Errorf(
+			"no store recorded that the new set is open, so clients that miss the change need the old servers; repeat the last step: store %q: %w",
+			servers[0].Name(), replies[0].Err)})
 	}
-	return 0, fmt.Errorf("the new set is open, but no store recorded that (repeat this step): %w", errors.Join(errs...))
 }
 
 // replicas returns the joint set's values for a piece of work. Stores that did not respond to the
-// survey fail immediately, so that a hung server does not delay every request. Stores that do not
-// accept the joint set yet are addressed as the old set.
+// survey fail immediately, so that a hung server does not delay every request. The old stores
+// do not accept the joint set during WorkInit, so they are then addressed as the old set.
 func (c *change) replicas(w work) *replica.Set {
 	all := c.Replicas
 	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
@@ -97,8 +102,8 @@ func (c *change) replicas(w work) *replica.Set {
 		switch {
 		case store == nil:
 		case !w.responsive.Has(i):
-			store = unresponsive{store}
-		case w.members[i].Serves.Has(c.From.Fingerprint):
+			store = &unresponsive{Store: store}
+		case w.kind == core.WorkInit && c.old.Has(i):
 			store = c.Stores.values(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
 		}
 		set.Stores = append(set.Stores, store)
@@ -106,10 +111,17 @@ func (c *change) replicas(w work) *replica.Set {
 	return set
 }
 
-// unresponsive fails the first call of every value operation, which then skips the store.
-type unresponsive struct{ replica.Store }
+// unresponsive fails the first query of a store, which is then skipped. If the other stores do not
+// suffice, it is queried again before any of its values are given up.
+type unresponsive struct {
+	replica.Store
+	queried atomic.Bool
+}
 
-func (unresponsive) Epoch(context.Context) (replica.Epoch, error) {
+func (u *unresponsive) Epoch(ctx context.Context) (replica.Epoch, error) {
+	if u.queried.Swap(true) {
+		return u.Store.Epoch(ctx)
+	}
 	return replica.Epoch{}, errors.New("it did not respond when the stage was read")
 }
 

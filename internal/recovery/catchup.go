@@ -89,7 +89,7 @@ func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays co
 	own := s.Client.Request.Set
 	retired := func(set uint64) bool {
 		for leaf, m := range members {
-			if m.Serves.Has(own) && s.IsRetired(ctx, leaf, set) {
+			if m.Serves.Has(own) && (s.IsRetired(ctx, leaf, set) || s.IsRetired(ctx, leaf, core.Abandoned(set))) {
 				return true
 			}
 		}

@@ -129,7 +129,7 @@ func (r *restoration) run(ctx context.Context, stop func() bool) error {
 	at := r.sharedScan(scan{})
 	for {
 		pages, number := r.listRound(ctx, v, sources, at), at.Round
-		found = found || len(pages.keys) > 0
+		found = found || slices.ContainsFunc(pages.keys, isUserKey)
 		keys := slices.DeleteFunc(pages.keys, func(key string) bool { return copied[key] })
 		for at.Round == number {
 			if keys = r.remaining(keys); at.Digest == pages.digest {

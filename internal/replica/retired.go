@@ -20,19 +20,23 @@ const (
 
 func retiredKey(set uint64) string { return fmt.Sprintf("%s%016x", retiredPrefix, set) }
 
-// isUserKey reports whether a value belongs to a lock or a job.
-func isUserKey(key string) bool { return !strings.HasPrefix(key, retiredPrefix) }
+// IsReserved reports whether the value of a key belongs to this package and not to a lock or a job.
+func IsReserved(key string) bool { return key == RecordKey || strings.HasPrefix(key, retiredPrefix) }
 
-// Retire records in a store that a set is retired.
-func Retire(ctx context.Context, s Store, set uint64) error {
+func isUserKey(key string) bool { return !IsReserved(key) }
+
+// Retire records in a store that sets are retired.
+func Retire(ctx context.Context, s Store, sets []uint64) error {
 	until := time.Now().Add(retiredRetention).Unix()
 	record := core.Value{Version: core.Version{Token: until, Seq: 1}, Text: "retired", Until: until}
-	for have := (core.Value{}); record.Compare(have.Version) > 0; {
-		a, err := s.Swap(ctx, retiredKey(set), have, record)
-		if err != nil {
-			return err
+	for _, set := range sets {
+		for have := (core.Value{}); record.Compare(have.Version) > 0; {
+			a, err := s.Swap(ctx, retiredKey(set), have, record)
+			if err != nil {
+				return err
+			}
+			have = a.Value
 		}
-		have = a.Value
 	}
 	return nil
 }

@@ -221,7 +221,7 @@ func (u *Update) Commit(ctx context.Context) {
 func (c *Client) follow(ctx context.Context) *Set {
 	result, err := quorum.DuringChange(ctx, c.Locker, c.Next.Locker)
 	switch {
-	case err != nil: // Prepare has ruled out the causes
+	case err != nil: // the Locker keeps its previous change, and the next Commit tries again
 	case result == c.Next.Locker:
 		return c.Next
 	case result == c.Locker:

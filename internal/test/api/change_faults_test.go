@@ -241,3 +241,99 @@ func TestClientsDoNotAdoptAStoreOfAnUnrelatedSet(t *testing.T) {
 		}
 	})
 }
+
+func TestEmptyOldStoreKeepsServingTheOldSetWhileJoining(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		used := b.lockerFor(r.old)
+		must(t, used, "used")
+		b.settle()
+		_ = used.Close(t.Context())
+		old := serves(t, b, 0)[0]
+		b.memory[2].Restart(false)
+		r.advance(0, quorum.ChangeJoining)
+		if !slices.Contains(serves(t, b, 2), old) {
+			t.Errorf("the store serves %v, and the other old stores %v", serves(t, b, 2), serves(t, b, 0))
+		}
+		lease := must(t, b.lockerFor(r.old), "k")
+		time.Sleep(2 * time.Minute)
+		b.down(0)
+		if time.Sleep(time.Minute); lease.Err() != nil {
+			t.Errorf("with one of three stores down: %v", lease.Err())
+		}
+	})
+}
+
+func TestAbandonClearsAnInterruptedChangeToAnotherSet(t *testing.T) {
+	inBubble(t, 8, func(t *testing.T, b *bed) {
+		must(t, b.lockerFor(threeStores), "used")
+		b.settle()
+		b.down(4, 5) // mistyped addresses
+		_, _ = rollout{b, threeStores, otherStores}.attempt(quorum.ChangeJoining, 5*time.Second)
+		corrected := rollout{b, threeStores, layout{stores: []int{3, 6, 7}}}
+		corrected.advance(0, quorum.ChangeOld)
+		corrected.advance(0, quorum.ChangeDone)
+	})
+}
+
+func TestChangeWithoutValuesCompletesIfTheNewStoresRejectValues(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, b.lockerFor(r.old), "used")
+		b.inject(onVerb(storetest.VerbValue, storetest.Fail(errors.New("permission denied"))), 3, 4, 5)
+		if report, err := r.attempt(quorum.ChangeDone, time.Minute); err != nil {
+			_, abandonErr := r.attempt(quorum.ChangeOld, time.Minute)
+			t.Errorf("the change stopped at %v: %v\nabandon: %v", report.Stage, err, abandonErr)
+		}
+	})
+}
+
+func TestOneReadOnlyStoreDoesNotBlockAChange(t *testing.T) {
+	for _, end := range []quorum.ChangeStage{quorum.ChangeDone, quorum.ChangeOld} {
+		t.Run(end.String(), func(t *testing.T) {
+			inBubble(t, 6, func(t *testing.T, b *bed) {
+				r := rollout{b, threeStores, otherStores}
+				must(t, b.lockerFor(r.old), "used")
+				r.advance(0, quorum.ChangeJoining)
+				if end == quorum.ChangeDone {
+					b.inject(onVerb(storetest.VerbServe, storetest.Fail(errors.New("disk full"))), 2)
+				} else {
+					b.inject(onVerb(storetest.VerbServe, storetest.Fail(errors.New("disk full"))), 5)
+				}
+				if report, err := r.attempt(end, 2*time.Minute); report.Stage != end || errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("Change stopped at %v: %v", report.Stage, err)
+				}
+			})
+		})
+	}
+}
+
+func TestBriefOutageDoesNotHideThatAnEarlierReleaseBeganTheChange(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
+		must(t, b.lockerFor(r.old), "used")
+		b.settle()
+		b.beginAsEarlierRelease(t)
+		b.down(0, 1, 2)
+		time.AfterFunc(500*time.Millisecond, func() { b.heal(0, 1, 2) })
+		if _, err := r.attempt(quorum.ChangeDone, time.Minute); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRetriedChangeIsNotTakenOverByAnother(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		lease := must(t, r.client(), "k")
+		r.advance(3*time.Second, quorum.ChangeJoining, quorum.ChangeOld)
+		first := rollout{b.view(), r.old, r.new}
+		first.down(2)
+		first.change(quorum.ChangeJoining)
+		second := rollout{b.view(), r.old, thirdStores}
+		second.down(1)
+		if _, err := second.attempt(quorum.ChangeDone, time.Minute); !errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("the conflicting change returned %v, want ErrMismatch; the lease ended with %v", err, lease.Err())
+		}
+	})
+}

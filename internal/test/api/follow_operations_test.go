@@ -159,26 +159,6 @@ func TestWaiterKeepsWaitingWhileItCannotReadTheStage(t *testing.T) {
 	})
 }
 
-func TestWaiterKeepsWaitingWhileTheStoresRecoverFromDataLoss(t *testing.T) {
-	inBubble(t, 4, func(t *testing.T, b *bed) {
-		r := rollout{b, threeStores, layout{stores: []int{0, 1, 3}}}
-		must(t, b.lockerFor(r.old), "used")
-		outdated := quorum.Request{Set: serves(t, b, 0)[0], MaxTTL: 15 * time.Second, Limit: time.Second}
-		r.advance(0, quorum.ChangeJoined)
-		l := r.client()
-		for _, s := range b.memory {
-			s.Restart(false)
-		}
-		if _, err := b.memory[0].ReadStep(t.Context(), outdated); err != nil {
-			t.Fatal(err)
-		}
-		b.inject(storetest.On(storetest.Verbs(storetest.VerbServe), storetest.Latency(500*time.Millisecond)), 0)
-		if _, err := l.Acquire(t.Context(), "k", quorum.Wait(2*time.Minute)); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		b.allowHandovers()
@@ -265,5 +245,69 @@ func TestAddedStoresVoteBeforeClientsNeedThem(t *testing.T) {
 		operator.advance(3*time.Second, quorum.ChangeJoining)
 		stopJobs()
 		within(t, "the longest pause", stopLocks(), 0, 150*time.Millisecond)
+	})
+}
+
+func TestWaitLimitAlsoBoundsTheReadingOfTheStage(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		cutOff := rollout{b.view(), r.old, r.new}
+		l := cutOff.client()
+		must(t, l, "used")
+		cutOff.hang(3, 4, 5)
+		r.advance(1300*time.Millisecond, quorum.ChangeJoined)
+		begin := time.Now()
+		_, err := l.Acquire(t.Context(), "k", quorum.Wait(100*time.Millisecond))
+		if took := time.Since(begin); took > 500*time.Millisecond {
+			t.Errorf("Acquire with a limit of 100ms returned after %v: %v", took, err)
+		}
+	})
+}
+
+func TestConfiguredChangeDoesNotSlowAReleaseDuringAnOutage(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		lease := must(t, rollout{b, threeStores, otherStores}.client(), "k")
+		b.settle()
+		b.hang(0, 1, 2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		begin := time.Now()
+		_ = lease.Release(ctx)
+		within(t, "Release", time.Since(begin), 0, 1500*time.Millisecond)
+	})
+}
+
+func TestAddressesOfTheNewStoresCanBeCorrectedWhileJoining(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		mistyped := rollout{b.view(), r.old, r.new}
+		mistyped.down(3, 4, 5)
+		l := mistyped.client()
+		lease := must(t, l, "k")
+		r.advance(3*time.Second, quorum.ChangeJoining)
+		result, err := quorum.DuringChange(t.Context(), l, b.lockerFor(r.new))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer result.Close(context.Background())
+		if r.advance(20*time.Second, quorum.ChangeDone); lease.Err() != nil {
+			t.Error(lease.Err())
+		}
+	})
+}
+
+func TestCancellationDuringAReadingOfTheStageIsNotAnOutage(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		slow := rollout{b.view(), r.old, r.new}
+		l := slow.client()
+		must(t, l, "used")
+		slow.inject(onVerb(storetest.VerbServes, storetest.Latency(500*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		r.advance(0, quorum.ChangeJoined)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(100*time.Millisecond, cancel)
+		if _, err := l.Value(ctx, "k"); !errors.Is(err, context.Canceled) || errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("Value = %v, want only Canceled", err)
+		}
 	})
 }

@@ -13,43 +13,6 @@ import (
 
 // These tests cover the ways in which a membership change could admit a second holder.
 
-var thirdStores = layout{stores: []int{6, 7, 8}}
-
-// view returns the same stores behind separate links, so that faults can affect a single client.
-func (b *bed) view() *bed {
-	v := &bed{t: b.t, memory: b.memory}
-	for _, s := range b.spoil {
-		link := storetest.Spoil(s)
-		b.t.Cleanup(link.Close)
-		v.spoil = append(v.spoil, link)
-	}
-	return v
-}
-
-func (b *bed) inject(rule storetest.Rule, stores ...int) {
-	for _, i := range stores {
-		b.spoil[i].Set(rule)
-	}
-}
-
-func (b *bed) hang(stores ...int) { b.inject(storetest.Always(storetest.Hang()), stores...) }
-
-func (b *bed) heal(stores ...int) {
-	for _, i := range stores {
-		b.spoil[i].Set()
-	}
-}
-
-// change advances the change and tolerates stores that miss it.
-func (r rollout) change(stage quorum.ChangeStage) {
-	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Minute)
-	defer cancel()
-	if report, err := quorum.Change(ctx, r.lockerFor(r.old), r.lockerFor(r.new), stage); report == nil || report.Stage != stage {
-		r.t.Fatalf("Change to %v = %+v, %v", stage, report, err)
-	}
-}
-
 func TestNextChangeCanBeConfiguredRightAfterTheLastOne(t *testing.T) {
 	inBubble(t, 9, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}
@@ -128,16 +91,7 @@ func TestChangeOfMaxTTLThatAnEarlierReleaseBeganIsFollowed(t *testing.T) {
 			r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
 			running := must(t, r.client(), "running")
 			b.settle()
-			set, err := quorum.Joint(b.set, b.set)
-			if err != nil {
-				t.Fatal(err)
-			}
-			old, joint := serves(t, b, 0), []quorum.Fingerprint{fingerprintOf(set, 15*time.Second)}
-			for _, s := range b.memory {
-				if err := s.Serve(t.Context(), b.request(""), old, joint); err != nil {
-					t.Fatal(err)
-				}
-			}
+			b.beginAsEarlierRelease(t)
 			started := must(t, r.client(), "started")
 			time.Sleep(20 * time.Second)
 			r.advance(20*time.Second, end)
@@ -233,6 +187,78 @@ func TestAcquireAllTakesEachKeyOnTheCurrentSet(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if err := errors.Join(err, second.Release(t.Context()), <-acquired); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestAbandonWithoutTheNewStoresAdmitsNoSecondHolder(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		holder := must(t, r.client(), "k")
+		r.advance(3*time.Second, quorum.ChangeJoined)
+		first := rollout{b.view(), r.old, r.new}
+		first.inject(onVerb(storetest.VerbServe, storetest.Fail(nil)), 0, 1, 2)
+		_, _ = first.attempt(quorum.ChangeOpened, 20*time.Second)
+
+		second := rollout{b.view(), r.old, r.new}
+		second.down(3, 4, 5)
+		if _, err := second.attempt(quorum.ChangeOld, 20*time.Second); err != nil {
+			return
+		}
+		if other, err := second.client().Acquire(t.Context(), "k", quorum.Wait(time.Minute)); err == nil && holder.Err() == nil {
+			t.Errorf("two holders, with tokens %d and %d", holder.Token(), other.Token())
+		}
+	})
+}
+
+func TestDelayedOpeningOfAnAbandonedChangeDoesNotShortenTheRetry(t *testing.T) {
+	for name, next := range map[string]layout{"disjoint": otherStores, "overlapping": {stores: []int{0, 1, 3}}} {
+		t.Run(name, func(t *testing.T) { testDelayedOpening(t, next) })
+	}
+}
+
+func testDelayedOpening(t *testing.T, next layout) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, next}
+		must(t, b.lockerFor(r.old), "used")
+		r.advance(0, quorum.ChangeJoined)
+		first := rollout{b.view(), r.old, r.new}
+		first.inject(onVerb(storetest.VerbServe, storetest.LateApply(10*time.Second, storetest.ErrSpoiled)), 0, 1, 2, 3, 4, 5)
+		_, _ = first.attempt(quorum.ChangeOpened, 15500*time.Millisecond)
+		r.advance(0, quorum.ChangeOld, quorum.ChangeJoining)
+		time.Sleep(12 * time.Second)
+
+		holder := must(t, b.lockerFor(r.old), "k")
+		if err := holder.SetValue(t.Context(), "v"); err != nil {
+			t.Fatal(err)
+		}
+		r.advance(0, quorum.ChangeDone)
+		other := must(t, b.lockerFor(r.new), "k")
+		if holder.Err() == nil {
+			t.Errorf("two holders, with tokens %d and %d", holder.Token(), other.Token())
+		}
+		if got, err := other.Value(t.Context()); got != "v" {
+			t.Errorf("Value = %q, %v, want v", got, err)
+		}
+	})
+}
+
+func TestChangeCannotBeAbandonedOnceAnOldQuorumHasCommitted(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		lease := must(t, r.client(), "k")
+		r.advance(3*time.Second, quorum.ChangeJoined)
+		first := rollout{b.view(), r.old, r.new}
+		first.inject(storetest.On(storetest.Nth(storetest.VerbServe, 2), storetest.Freeze()), 0, 1, 2) // the opening
+		_, _ = first.attempt(quorum.ChangeOpened, 15500*time.Millisecond)
+
+		second := rollout{b.view(), r.old, r.new}
+		second.down(3, 4, 5)
+		if _, err := second.attempt(quorum.ChangeOld, time.Minute); !errors.Is(err, quorum.ErrMismatch) {
+			t.Errorf("abandon = %v, want ErrMismatch", err)
+		}
+		if r.advance(20*time.Second, quorum.ChangeDone); lease.Err() != nil {
+			t.Error(lease.Err())
 		}
 	})
 }
