@@ -11,6 +11,9 @@ type change struct {
 	plannedChange
 	required bool // the stores may reject clients that do not follow it
 	opened   bool
+	// opening means that an operator has tried to open the new set, although the plan is to abandon
+	// the change. Only the operator uses it.
+	opening bool
 }
 
 // deployment tracks the running processes and the configuration that new clients receive.

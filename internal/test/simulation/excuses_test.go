@@ -74,6 +74,8 @@ var (
 		"A lost lease never becomes valid again, so the client must acquire the lock anew.")
 	excuseYoungLease = permit("young lease", "docs/design.md",
 		"After holding the lock for 200 ms, the client also requests the votes of the remaining stores, so that the lease can survive a store failure.")
+	excuseYoungNestedLease = permit("young lease on a nested set", "docs/design.md",
+		"If a member is itself a set, its remaining stores receive their votes only at the first renewal.")
 	excuseDemotion = permit("unconfirmed demotion", "lease.go",
 		"the lease ends with a LostError if too few stores confirm the demotion")
 	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
@@ -95,7 +97,13 @@ var (
 	excuseUnconfigured = permit("client without the new set", "docs/operations.md",
 		"A client that is configured with only the old set loses its leases when the change reaches joined. Its later acquisitions fail with ErrMismatch.")
 	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
-		"The command reports any unreachable stores, which are brought up to date when they return.")
+		"A store that has missed a stage counts as unavailable until it is up to date.")
+	excuseStageLost = permit("lost stage", "docs/operations.md",
+		"If too few stores keep their data during a change to form a quorum, the stage may be lost, and clients can receive ErrMismatch until you run the command again.")
+	excuseResumeAfterMove = permit("Resume after joined", "docs/operations.md",
+		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
+	excuseAbandonTooLate = permit("late abandonment", "docs/operations.md",
+		"You can abandon a change until it begins to enter opened.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/operations.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
 	excuseUnknownStage = permit("edit at an unknown stage", "docs/configuration.md",

@@ -76,6 +76,11 @@ func (s *simulation) loseData(stores storeMask) {
 		s.beginRecovery(id)
 		s.stores[id].Restart(keep)
 	}
+	// For a follower, a change lasts until it has noticed the end.
+	recent := s.instant().since(noticeLimit)
+	if s.timeline.changing(recent) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering), recent) {
+		s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
+	}
 }
 
 func (s *simulation) beginRecovery(store int) {
@@ -93,7 +98,16 @@ func (s *simulation) abandonVotes(p *process) {
 
 // stageChanged is called when a request of p has moved a store to another stage. Bugs cluster
 // around these moments, so it wakes idle clients and may inject a fault.
-func (s *simulation) stageChanged(p *process) {
+func (s *simulation) stageChanged(p *process, store int) {
+	if p.onStage != nil {
+		p.onStage()
+	}
+	for _, set := range s.deployment.sets() {
+		for _, id := range (s.timeline.affected(p, s.instant(), unreachable) & set.stores).ids() {
+			s.timeline.add(fault{span: span{s.now(), never}, stores: only(id), effect: behind})
+		}
+	}
+	s.timeline.end(s.now(), func(f *fault) bool { return f.effect == behind && f.stores == only(store) })
 	if !s.on[changeWakesClients] {
 		return
 	}

@@ -209,7 +209,7 @@ func (l *link) Serve(ctx context.Context, r quorum.Request, from, to []quorum.Fi
 		err := l.store.Serve(ctx, r, from, to)
 		if s := l.process.sim; err == nil {
 			s.tracef("  %s serves %.4s instead of %.4s, by %v", l.Name(), to, from, l.process)
-			s.stageChanged(l.process)
+			s.stageChanged(l.process, l.id)
 		}
 		return err
 	})

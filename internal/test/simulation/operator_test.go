@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -12,11 +13,35 @@ import (
 // operate performs the planned changes one after another. The operator makes mistakes that the
 // manual declares harmless, but keeps the rules in docs/operations.md.
 func (s *simulation) operate(ctx context.Context, r *random) {
+	var c *change
 	for i, planned := range s.changes {
 		if !sleep(ctx, r.upTo(pick(r, 0, time.Second, s.length/3))) {
 			return
 		}
-		s.performChange(ctx, r, &change{plannedChange: planned}, s.changes[i+1:])
+		s.restoreStage(ctx, r, c)
+		c = &change{plannedChange: planned}
+		if s.performChange(ctx, r, c, s.changes[i+1:]); c.abandon != planned.abandon {
+			break // the later changes start from another set
+		}
+	}
+	sleep(ctx, s.length-s.now())
+	s.restoreStage(ctx, r, c)
+}
+
+// restoreStage repeats the last command of a change if the stores may have lost its result.
+func (s *simulation) restoreStage(ctx context.Context, r *random, c *change) {
+	if c != nil && s.timeline.affected(nil, span{never, never}, stageLost) != 0 {
+		s.conclude(ctx, r, c, false)
+	}
+}
+
+// conclude takes a change to its end. It completes a change that can no longer be abandoned.
+func (s *simulation) conclude(ctx context.Context, r *random, c *change, everyStore bool) {
+	if c.abandon && !s.runCommands(ctx, r, c, everyStore, quorum.ChangeOld) {
+		s.deployment.locked(func() { c.abandon = false })
+	}
+	if !c.abandon {
+		s.runCommands(ctx, r, c, everyStore, quorum.ChangeDone)
 	}
 }
 
@@ -25,6 +50,7 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 	var clients []*client
 	s.deployment.locked(func() { s.deployment.change, clients = c, slices.Clone(s.deployment.clients) })
 	var punctual, everyone sync.WaitGroup
+	completes := !c.abandon
 	for _, client := range clients {
 		r := r.fork()
 		late := s.on.sometimes(r, changeLateConfig, 2)
@@ -35,7 +61,7 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 			if s.rollOut(ctx, r, client, c, late); !late {
 				punctual.Done()
 			}
-			if len(later) > 0 && !c.abandon && s.on.sometimes(r, changeEarlyConfig, 2) {
+			if len(later) > 0 && completes && s.on.sometimes(r, changeEarlyConfig, 2) {
 				s.rollOutEarly(ctx, r, client, c, later[0].to)
 			}
 		})
@@ -44,16 +70,18 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 
 	s.timeline.beginUsing(c.to, s.now())
 	s.advance(ctx, r, c)
-	final := quorum.ChangeDone
 	if c.abandon {
-		final = quorum.ChangeOld
-		s.runCommands(ctx, r, c, false, final)
+		if r.oneIn(2) {
+			s.failToOpen(ctx, r, c)
+		}
+		s.conclude(ctx, r, c, false)
 	}
 	if len(later) > 0 || !s.on[changeRetire] { // stores that missed a change must be updated before the next one
-		s.runCommands(ctx, r, c, true, final)
+		s.conclude(ctx, r, c, true)
 	}
 	s.deployment.locked(func() { s.deployment.current = c.result() })
 	s.timeline.useOnly(c.result(), s.now())
+	s.timeline.end(s.now(), func(f *fault) bool { return f.effect == behind })
 	s.retire(r, c, later)
 	everyone.Wait()
 	s.deployment.locked(func() { s.deployment.change = nil })
@@ -76,6 +104,24 @@ func (s *simulation) advance(ctx context.Context, r *random, c *change) {
 	}
 	s.runCommands(ctx, r, c, false, stages...)
 	second.Wait()
+}
+
+// failToOpen runs a command whose connections to some stores fail while it changes the stage. Its
+// requests may still arrive after the operator has given up.
+func (s *simulation) failToOpen(ctx context.Context, r *random, c *change) {
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	p, waited := s.newProcess(r, "operator"), s.now()+min(c.from.maxTTL, c.to.maxTTL)/2
+	p.lateLimit *= 3
+	p.onStage = func() {
+		if r := p.random; s.now() > waited && ctx.Err() == nil && r.oneIn(3) {
+			stores := pick(r, c.from.stores, c.to.stores, allStores) & pick(r, allStores, storeMask(r.next()))
+			s.breakNetwork(p, stores, pick(r, netLate, netLate, netRefuse, netDrop), time.Second)
+			time.AfterFunc(r.upTo(time.Second), giveUp)
+		}
+	}
+	c.opening = true
+	s.runCommand(ctx, p, c, quorum.ChangeOpened, never)
 }
 
 // retire shuts down the removed stores that no later change needs.
@@ -143,9 +189,13 @@ func (s *simulation) enforce(c *change) {
 }
 
 // runCommands takes a change through stages in a new process, and repeats each command until it has
-// succeeded. With everyStore, success requires that no store was left behind.
-func (s *simulation) runCommands(ctx context.Context, r *random, c *change, everyStore bool, stages ...quorum.ChangeStage) {
+// succeeded. With everyStore, success requires that no store was left behind. It returns false
+// if it was too late to abandon the change.
+func (s *simulation) runCommands(ctx context.Context, r *random, c *change, everyStore bool, stages ...quorum.ChangeStage) bool {
 	p := s.newProcess(r, "operator")
+	if stages[0] == quorum.ChangeOld && c.opening && r.oneIn(2) {
+		s.breakNetwork(p, c.to.stores&^c.from.stores, netRefuse, 2*time.Second)
+	}
 	if s.on.sometimes(r, changeSlowOperator, 2) {
 		p.latency = 150 * time.Millisecond
 	}
@@ -162,12 +212,19 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 			limit = r.upTo(pick(r, 10*p.latency, time.Second, c.from.maxTTL+time.Second))
 			interruptions--
 		}
-		report := s.runCommand(ctx, p, c, stage, limit)
+		begin := s.now()
+		report, tooLate := s.runCommand(ctx, p, c, stage, limit)
+		if tooLate {
+			return false
+		}
 		if !reached(report, stage) || everyStore && slices.ContainsFunc(report.Stores, func(s quorum.ChangeStore) bool { return s.Err != nil }) {
 			sleep(ctx, 100*time.Millisecond+r.upTo(2*time.Second))
 			continue
 		}
 		d.locked(func() { c.opened = c.opened || stage >= quorum.ChangeOpened })
+		if stage == quorum.ChangeDone || stage == quorum.ChangeOld {
+			s.timeline.end(s.now()+readingInterval, func(f *fault) bool { return f.effect == stageLost && f.from < begin })
+		}
 		if !r.oneIn(8) { // commands are idempotent, so some are repeated
 			stages = stages[1:]
 		}
@@ -175,9 +232,10 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 			sleep(ctx, r.upTo(pick(r, 0, time.Second, 4*time.Second)))
 		}
 	}
+	return true
 }
 
-func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, limit time.Duration) *quorum.ChangeReport {
+func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, limit time.Duration) (_ *quorum.ChangeReport, tooLate bool) {
 	if p.clock.awaitResume(); stage > quorum.ChangeJoining {
 		s.enforce(c)
 	}
@@ -187,9 +245,13 @@ func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stag
 	s.tracef("%v calls Change to %v", p, stage)
 	report, err := quorum.Change(bounded, from, to, stage)
 	s.tracef("%v called Change to %v: %v, %v", p, stage, report, err)
-	s.judgeChange(bounded, p, c, stage, begin, report, err)
+	if tooLate = stage == quorum.ChangeOld && c.opening && errors.Is(err, quorum.ErrMismatch); tooLate {
+		s.excuse(excuseAbandonTooLate)
+	} else {
+		s.judgeChange(bounded, p, c, stage, begin, report, err)
+	}
 	_, _ = from.Close(ctx), to.Close(ctx) // they hold no locks
-	return report
+	return report, tooLate
 }
 
 func reached(report *quorum.ChangeReport, stage quorum.ChangeStage) bool {

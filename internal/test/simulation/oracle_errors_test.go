@@ -71,7 +71,9 @@ func (op *operation) explain(err error) (kind string, _ *excuse) {
 func (s *simulation) explainOutage(p *process, window span, general *excuse) *excuse {
 	switch {
 	case !s.timeline.lackedQuorum(p, window):
-		return nil
+		return excuseStoreMissedChange.when(s.timeline.blocksQuorum(s.timeline.affected(p, window, unavailable|behind), window))
+	case s.timeline.affected(p, window, stageLost) != 0:
+		return excuseStageLost
 	case s.timeline.affected(p, window, unconfigured) != 0:
 		return excuseUnconfigured
 	case s.timeline.affected(p, window, paused) != 0:
@@ -138,6 +140,8 @@ func (op *operation) explainMismatch() *excuse {
 		return excuseSlotCount
 	case s.timeline.affected(op.client.process, window, unconfigured) != 0:
 		return excuseUnconfigured
+	case s.timeline.affected(op.client.process, window, stageLost) != 0:
+		return excuseStageLost
 	case op.name == "Resume": // the lease may already be on the joint set
 		return excuseUnconfigured.when(!s.deployment.isConfigured(op.client))
 	case op.name == "Check":
@@ -239,6 +243,9 @@ func (op *operation) judgeResume(h *holding, expires time.Duration, err error) {
 	e := excuseResumeTooLate.when(s.now() >= expires)
 	if e == nil {
 		e = op.explainMissingVotes(h)
+	}
+	if e == nil {
+		e = excuseResumeAfterMove.when(s.timeline.changing(op.window()))
 	}
 	op.require("ErrNotHeld", e, err)
 }

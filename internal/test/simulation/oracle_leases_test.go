@@ -67,6 +67,9 @@ func (s *simulation) explainFailedRenewals(h *holding, reason quorum.LossReason)
 		return s.explainOutage(p, span{now - ttl - callLimit, now}, excuseNoRenewal)
 	case s.timeline.affected(p, span{h.since - callLimit, h.since + time.Second/2}, recovering) != 0 && s.timeline.disturbed(past):
 		return excuseYoungLease
+	case now < h.since+h.ttl/2 && s.timeline.affected(p, past, recovering) != 0 &&
+		s.timeline.anySet(past, func(set storeSet) bool { return set.layout == nested }):
+		return excuseYoungNestedLease
 	case h.demoting && missed != 0 && h.since > now-2*callLimit:
 		return excuseDemotion // a young lease has no vote to spare
 	case !couldRenew(missed):

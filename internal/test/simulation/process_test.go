@@ -16,6 +16,7 @@ type process struct {
 	latency   time.Duration // the longest delay of a message without a fault
 	lateLimit time.Duration // the longest delay of a late or duplicated request
 	ttl       time.Duration // the default TTL, if MaxTTL allows it
+	onStage   func()        // if set, called when one of its requests changes the stage of a store
 }
 
 func (s *simulation) newProcess(r *random, role string) *process {

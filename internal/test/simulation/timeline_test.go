@@ -27,9 +27,11 @@ const (
 	unconfigured                    // the process lacks the set that the stores require
 	strayVotes                      // votes may remain that nobody releases
 	crashed                         // the process is dead, which matters only to its own calls
+	stageLost                       // too few stores know the stage of a change
+	behind                          // the store has missed a stage
 
-	unavailable = unreachable | paused | recovering | unconfigured | crashed
-	anyEffect   = unavailable | strayVotes
+	unavailable = unreachable | paused | recovering | unconfigured | crashed | stageLost
+	anyEffect   = unavailable | strayVotes | behind
 )
 
 // fault is an interval in which some stores do not work normally for a process.
