@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -227,149 +226,8 @@ func (c *slotCall) wait(ctx context.Context) (err error) {
 	return err
 }
 
-// acquireCount returns a count lock that has passed verifyCount.
-func (c *slotCall) acquireCount(ctx context.Context) (*Lease, error) {
-	// A client that is going to be rejected must not take the count lock, because earlier releases
-	// fail as soon as they see another count. This check is not needed for safety, so it leaves
-	// the reporting of other errors to the acquisition, and a busy client skips it.
-	verified := c.verified.Load()
-	if (verified == nil || time.Since(*verified) > slotWait) && ctx.Err() == nil && !c.locker.isClosed() {
-		holders, err := c.countHolders(ctx)
-		if err != nil && ctx.Err() != nil {
-			return nil, err
-		}
-		if err := c.checkOldest(holders); err != nil {
-			return nil, err
-		}
-	}
-	count, err := c.acquire(ctx, c.key+countSuffix, Wait(0), Shared(), Label(c.label))
-	if err != nil {
-		return nil, err
-	}
-	if err := c.verifyCount(ctx); err != nil {
-		c.verified.Store(nil)
-		releaseUnused(ctx, count)
-		return nil, err
-	}
-	now := time.Now()
-	c.verified.Store(&now)
-	return count, nil
-}
-
-// verifyCount returns nil if no client with another count can use a slot for as long as the caller
-// keeps its count lock.
-//
-// Of two clients that disagree, the later one sees the other's count lock, because any two quorums
-// intersect. Clients that arrive after the first inspection therefore give way to the caller, and
-// only those that it reveals need to be gone. If the caller's count is the older one, they are
-// about to be rejected, so verifyCount gives them the time for that.
-func (c *slotCall) verifyCount(ctx context.Context) error {
-	holders, err := c.countHolders(ctx)
-	if err == nil {
-		err = c.checkOldest(holders)
-	}
-	if err != nil {
-		return err
-	}
-	others := slices.DeleteFunc(holders, c.agrees)
-	giveUp := time.Now().Add(rejectionCalls * c.locker.backend().callLimit(c.settings))
-	for pause := c.settings.backoffMin; len(others) > 0; pause = min(2*pause, c.settings.backoffMax) {
-		if !time.Now().Before(giveUp) || !sleep(ctx, min(pause, time.Until(giveUp))) {
-			return c.failed(fmt.Errorf("%w: a client with another slot count has not withdrawn yet: %s", ErrHeld, others[0].Label))
-		}
-		if holders, err = c.countHolders(ctx); err != nil {
-			return err
-		}
-		others = slices.DeleteFunc(others, func(other Holder) bool {
-			return !slices.ContainsFunc(holders, func(h Holder) bool { return h.Owner == other.Owner })
-		})
-	}
-	return nil
-}
-
-// agrees reports whether a holder of the count lock uses the same number of slots.
-func (s *Slots) agrees(h Holder) bool {
-	label, _, _ := strings.Cut(h.Label, " ")
-	return label == s.label
-}
-
-// checkOldest returns [ErrMismatch] if the oldest holder of the count lock has another count. The
-// stores' clocks thus decide which of two clients gives way, but safety does not depend on them.
-func (s *Slots) checkOldest(holders []Holder) error {
-	if len(holders) == 0 {
-		return nil
-	}
-	oldest := slices.MinFunc(holders, olderFirst)
-	if s.agrees(oldest) {
-		return nil
-	}
-	return s.failed(slotsError(s.n, oldest.Label))
-}
-
-// countHolders returns one vote of each owner that may hold the count lock: the vote that completed
-// its quorum, or else its latest. An owner does not hold the lock if a quorum has no vote for it.
-func (s *Slots) countHolders(ctx context.Context) (holders []Holder, err error) {
-	err = s.locker.onCurrentSet(ctx, func(b *backend) (err error) {
-		holders, err = s.countHoldersOn(ctx, b)
-		return err
-	})
-	return holders, err
-}
-
-func (s *Slots) countHoldersOn(ctx context.Context, b *backend) ([]Holder, error) {
-	status, err := b.inspectHolders(ctx, s.key+countSuffix)
-	if err != nil {
-		return nil, err
-	}
-	answered := func(i int) bool { return status.Stores[i].Err == nil && !status.Stores[i].State.Quarantine }
-	if !b.set.shape.IsQuorum(answered) {
-		return nil, b.inspectionError(ctx, "acquire", s.key, status)
-	}
-	owners := map[string][]Holder{} // votes by store; the zero Holder is no vote
-	for i, store := range status.Stores {
-		for _, h := range store.State.Holders {
-			if owners[h.Owner] == nil {
-				owners[h.Owner] = make([]Holder, len(status.Stores))
-			}
-			owners[h.Owner][i] = h
-		}
-	}
-	var holders []Holder
-	for owner, votes := range owners {
-		if b.set.shape.IsQuorum(func(i int) bool { return answered(i) && votes[i].Owner != owner }) {
-			continue
-		}
-		var decisive Holder
-		for _, vote := range slices.SortedFunc(slices.Values(votes), olderFirst) {
-			if vote.Owner != owner {
-				continue
-			}
-			decisive = vote
-			if b.set.shape.IsQuorum(func(i int) bool { return votes[i].Owner == owner && !votes[i].Since.After(vote.Since) }) {
-				break
-			}
-		}
-		holders = append(holders, decisive)
-	}
-	return holders, nil
-}
-
-func olderFirst(a, b Holder) int {
-	return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Label, b.Label))
-}
-
 func (s *Slots) failed(why ...error) error {
 	return s.locker.backend().opError("acquire", s.key, why...)
-}
-
-// slotsError means that clients disagree on the number of slots. It matches [ErrMismatch] but
-// replaces its message, which refers to stores. label is that of the other client.
-func slotsError(n int, label string) error {
-	other, holder := "a different number", label
-	if text, process, _ := strings.Cut(label, " "); strings.HasPrefix(text, "slots=") {
-		other, holder = text[len("slots="):], strings.Trim(process, "()")
-	}
-	return &specificError{fmt.Sprintf("slot count mismatch: this client uses %d, but %s uses %s; all clients of a key must use the same count", n, holder, other), ErrMismatch}
 }
 
 // Key returns the semaphore's key.

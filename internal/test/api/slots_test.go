@@ -334,3 +334,64 @@ func TestWaiterThatGivesUpLeavesNoSlotCount(t *testing.T) {
 		b.checkEmpty("pool#slots")
 	})
 }
+
+// ownView returns a Locker with separate fault rules for the stores of the test bed.
+func (b *bed) ownView(options ...quorum.Option) (*quorum.Locker, []*storetest.Spoiled) {
+	var view []*storetest.Spoiled
+	var members []quorum.Store
+	for _, m := range b.memory {
+		sp := storetest.Spoil(m)
+		b.t.Cleanup(sp.Close)
+		view, members = append(view, sp), append(members, sp)
+	}
+	return b.lockerOf(mustCombine(b.t, quorum.Consensus(), members...), options...), view
+}
+
+// The holder's quorum moves from stores 0 and 1 to stores 0 and 2 during the newcomer's inspection.
+func TestSlotCountIsEnforcedWhileTheHolderMovesAVote(t *testing.T) {
+	t.Run("the remaining vote is visible", func(t *testing.T) { moveVoteDuringCountCheck(t, false) })
+	t.Run("the remaining vote is hidden", func(t *testing.T) { moveVoteDuringCountCheck(t, true) })
+}
+
+func moveVoteDuringCountCheck(t *testing.T, hidden bool) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		order := b.queryOrder("pool#slots")
+		holder, holderView := b.ownView()
+		newcomer, newcomerView := b.ownView()
+		down := storetest.Always(storetest.Fail(quorum.Undelivered(errDown)))
+		three := mustSlots(t, newcomer, 3)
+		first, err := three.TryAcquire(t.Context()) // a busy client inspects only once
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = first.Release(t.Context())
+
+		holderView[order[2]].Set(down)
+		held, err := mustSlots(t, holder, 2).TryAcquire(t.Context(), quorum.TTL(time.Second), quorum.NoRenew())
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(700 * time.Millisecond)
+
+		newcomerView[order[1]].Set(storetest.On(storetest.Verbs(storetest.VerbInspect), storetest.Latency(400*time.Millisecond)))
+		if hidden {
+			newcomerView[order[0]].Set(storetest.On(storetest.Verbs(storetest.VerbInspect), storetest.Fail(errDown)))
+		}
+		var all sync.WaitGroup
+		all.Go(func() {
+			time.Sleep(100 * time.Millisecond)
+			holderView[order[1]].Set(down)
+			holderView[order[2]].Set()
+			for _, lease := range held.Leases() {
+				if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
+					t.Errorf("Extend: %v", err)
+				}
+			}
+		})
+		slot, err := three.TryAcquire(t.Context())
+		all.Wait()
+		if err == nil && slot.Err() == nil && held.Err() == nil {
+			t.Error("slots are held with the counts 2 and 3 at the same time")
+		}
+	})
+}
