@@ -11,7 +11,8 @@ import (
 
 // Marshal ends the lease in this process without notifying the stores, and returns the data that
 // another process needs to continue it with [Locker.Resume]. Until then, the lock stays held for
-// at most its TTL. A later Release of this lease is a no-op.
+// at most its TTL. A later Release of this lease is a no-op. Let calls of [Lease.SetValue] return
+// first, because a write that is still in progress can replace a value that is written after Resume.
 //
 // The result is a single line of text. Treat it as a secret, because anyone who has it can release
 // the lock. If the stores are local to this process, Marshal returns [ErrUnsupported] and the
@@ -41,7 +42,7 @@ func (l *Lease) Marshal() ([]byte, error) {
 		q := l.machine.Quorum()
 		h = handover.Lease{
 			Key: l.Key(), Owner: l.owner().Hex(), Attempt: q.Attempt(), Token: q.Token(),
-			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()),
+			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()), LastWrite: l.lastWrite.Load(),
 		}
 		if h.Token > l.token {
 			h.Given = l.token
@@ -105,6 +106,7 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 	if err != nil {
 		return nil, err
 	}
+	lease.recordWrite(h.LastWrite)
 	lease.d.Do(func(now clock.Instant) {
 		lease.mode, lease.token = Mode(h.Mode), h.Given
 		lease.machine.Resume(now, h.Attempt, h.Token)

@@ -24,22 +24,40 @@ type Lease struct {
 	Mode    core.Mode
 	TTL     time.Duration
 	Set     uint64
-	Sum     uint32 `json:",omitempty"` // checksum of the other fields; absent in data from the first release
+	Sum     uint32 `json:",omitempty"` // checksum of the fields above; absent in data from the first release
+
+	// Earlier releases compute Sum from the fields that they know, so it cannot cover later fields.
+
+	LastWrite uint32 `json:",omitempty"` // the highest sequence number of the lease's writes of values
+	FullSum   uint32 `json:",omitempty"` // checksum that also covers LastWrite; absent without LastWrite
 }
 
 const version = 1
 
-// sum returns the checksum of the other fields.
+// sum returns the value of Sum.
 func (h Lease) sum() uint32 {
-	h.Sum = 0
+	h.LastWrite = 0
+	return h.checksum()
+}
+
+// fullSum returns the value of FullSum.
+func (h Lease) fullSum() uint32 {
+	if h.LastWrite == 0 {
+		return 0
+	}
+	return h.checksum()
+}
+
+func (h Lease) checksum() uint32 {
+	h.Sum, h.FullSum = 0, 0
 	text, _ := json.Marshal(h) // it has only strings and numbers
 	return max(crc32.ChecksumIEEE(text), 1)
 }
 
-// Encode returns h as one line of text. It sets Version and Sum.
+// Encode returns h as one line of text. It sets Version and the checksums.
 func Encode(h Lease) ([]byte, error) {
 	h.Version = version
-	h.Sum = h.sum()
+	h.Sum, h.FullSum = h.sum(), h.fullSum()
 	return json.Marshal(h)
 }
 
@@ -51,7 +69,7 @@ func Decode(data []byte) (h Lease, id core.ID, err error) {
 	switch {
 	case h.Version != version:
 		err = fmt.Errorf("unsupported format version %d (expected %d)", h.Version, version)
-	case h.Sum != 0 && h.Sum != h.sum():
+	case h.Sum != 0 && h.Sum != h.sum(), h.FullSum != h.fullSum():
 		err = errors.New("checksum mismatch")
 	case len(h.Owner) != 2*len(id) || h.Token < 1 || h.Given < 0 || h.Given >= h.Token || h.Attempt < 1 || h.Mode > core.Shared:
 		err = errors.New("a field is missing or out of range")

@@ -35,3 +35,20 @@ func TestAlteredLeaseIsRejected(t *testing.T) {
 		t.Error("Decode accepted an altered token")
 	}
 }
+
+func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
+	data, err := Encode(Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 7, TTL: time.Second, Set: 5, LastWrite: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if h, _, err := Decode(data); err != nil || h.LastWrite != 3 {
+		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
+	}
+	if _, _, err := Decode(bytes.Replace(data, []byte(`"LastWrite":3`), []byte(`"LastWrite":2`), 1)); err == nil {
+		t.Error("Decode accepted an altered LastWrite")
+	}
+	known, _, _ := strings.Cut(string(data), `,"LastWrite"`)
+	if _, _, err := Decode([]byte(known + "}")); err != nil {
+		t.Errorf("the fields that earlier releases know: %v", err)
+	}
+}

@@ -479,3 +479,49 @@ func TestFailedWriteDoesNotReplaceALaterValue(t *testing.T) {
 		}
 	})
 }
+
+// sharedValues is a faultyValues whose leases can be transferred.
+type sharedValues struct{ *faultyValues }
+
+func (s sharedValues) Limits() quorum.Limits {
+	limits := s.faultyValues.Limits()
+	limits.Reach = quorum.ReachCluster
+	return limits
+}
+
+func TestFailedWriteDoesNotReplaceAValueWrittenAfterResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory, _ := valueSet(t)
+		a, b, c := &faultyValues{Store: memory[0]}, &faultyValues{Store: memory[1]}, &faultyValues{Store: memory[2]}
+		ctx, set := t.Context(), mustCombine(t, quorum.Consensus(), sharedValues{a}, sharedValues{b}, sharedValues{c})
+		first, second := (&bed{t: t}).lockerOf(set), (&bed{t: t}).lockerOf(set)
+		lease := must(t, first, "import")
+		b.readOnly.Store(true)
+		c.down.Store(true)
+		for _, text := range []string{"row 1", "row 2"} {
+			if err := lease.SetValue(ctx, text); !errors.Is(err, quorum.ErrNoQuorum) {
+				t.Fatalf("SetValue on one store = %v, want ErrNoQuorum", err)
+			}
+		}
+		data, err := lease.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lease, err = second.Resume(ctx, data); err != nil {
+			t.Fatal(err)
+		}
+		a.down.Store(true)
+		b.readOnly.Store(false)
+		c.down.Store(false)
+		if err := lease.SetValue(ctx, "row 3"); err != nil {
+			t.Fatal(err)
+		}
+		_ = lease.Release(ctx)
+		a.down.Store(false)
+		c.down.Store(true)
+		if got, err := must(t, first, "import").Value(ctx); got != "row 3" || err != nil {
+			t.Errorf("the next holder read %q, %v, want the last successful write", got, err)
+		}
+		time.Sleep(time.Second) // lets the failing requests end
+	})
+}
