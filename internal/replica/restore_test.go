@@ -285,3 +285,22 @@ func TestPagedListingSharesItsRecordWithEarlierReleases(t *testing.T) {
 	})
 	f.mustRestore(t, 2)
 }
+
+func TestScanDropsTheCursorsOfRestartedSources(t *testing.T) {
+	set := &Set{Stores: []Store{newFixture().source}}
+	v := set.survey(t.Context())
+	r := set.listRound(t.Context(), v, []int{0}, scan{Round: 1, Cursors: map[string]cursor{"obsolete": {Done: true}}})
+	if _, kept := r.next.Cursors["obsolete"]; kept || len(r.next.Cursors) != 1 {
+		t.Errorf("got the cursors %v, want only that of the current source", r.next.Cursors)
+	}
+}
+
+// The source restarts without data loss between two pages of one run, and then lists its keys in
+// another order.
+func TestRestoreCopiesEveryValueIfASourceRestartsBetweenPages(t *testing.T) {
+	f := newFixture()
+	f.source.pageSize = batchSize
+	clear(f.stale.values) // it missed the writes
+	f.source.on("keys", 2, func() error { f.source.restarted = true; return nil })
+	f.mustRestore(t, 2)
+}

@@ -60,8 +60,8 @@ type round struct {
 	whole  bool     // the pages contain all keys of the sources
 }
 
-// listRound lists the pages at a position. A source that lost data while it was being listed is
-// marked as failed.
+// listRound lists the pages at a position. A source that lost data or restarted while it was being
+// listed is marked as failed.
 func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) round {
 	ids, pages, ends := make([]string, len(v)), make([][]string, len(v)), make([]cursor, len(v))
 	v.each(sources, func(i int) error {
@@ -69,15 +69,18 @@ func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) r
 		if ends[i] = at.Cursors[ids[i]]; ends[i].Done {
 			return nil
 		}
-		keys, next, err := s.Stores[i].Keys(ctx, string(ends[i].From))
+		from := string(ends[i].From)
+		keys, next, err := s.Stores[i].Keys(ctx, from)
 		pages[i], ends[i] = keys, cursor{From: []byte(next), Done: next == ""}
-		if err != nil || !v.complete(i) {
+		if err != nil {
 			return err
 		}
-		return s.checkEpoch(ctx, i, v[i].Epoch)
+		return s.checkListing(ctx, i, v[i], from != "" || next != "")
 	})
 	r := round{next: scan{Round: at.Round + 1, Cursors: map[string]cursor{}}, last: true}
-	maps.Copy(r.next.Cursors, at.Cursors)
+	if s.keepsOtherCursors(v, at) {
+		maps.Copy(r.next.Cursors, at.Cursors)
+	}
 	var bounds []string
 	for _, i := range sources {
 		if v.responded(i) {
@@ -92,6 +95,29 @@ func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) r
 	slices.Sort(r.keys)
 	r.keys = slices.Compact(r.keys)
 	return r
+}
+
+// checkListing returns an error if a page may not belong to the listing that began in state st. A
+// cursor is valid only for the process that issued it, even if a restart lost no data.
+func (s *Set) checkListing(ctx context.Context, i int, st state, paged bool) error {
+	if !paged && !st.complete {
+		return nil
+	}
+	now, err := s.Stores[i].Epoch(ctx)
+	restarted := now.Server != st.Server
+	now.Server = st.Server
+	if err == nil && (paged && restarted || st.complete && now != st.Epoch) {
+		return errRestarted
+	}
+	return err
+}
+
+// keepsOtherCursors reports whether to keep the cursors that belong to no current source. One may
+// belong to an unavailable store, but each restart adds an obsolete one. Dropping a cursor only
+// repeats work.
+func (s *Set) keepsOtherCursors(v survey, at scan) bool {
+	unavailable := v.filter(func(i int) bool { return s.Stores[i] != nil && !v.responded(i) })
+	return len(unavailable) > 0 && len(at.Cursors) <= 2*len(v)
 }
 
 // listKeys returns the sorted keys of all responding stores.
