@@ -18,13 +18,17 @@ import (
 // A lock under which [Locker.Do], [Locker.Elect] or [Locker.Once] is running a function is released
 // only when that function returns. Close cancels the function's context, stops renewing the lease
 // and waits for at most the time that remained on it. If the function is still running then, or
-// when ctx is done, the error names the lock, which is left to expire. A function that itself calls
-// Close should pass its own context, so that Close does not wait for it.
+// when ctx is done, the error names the lock, which is left to expire.
+//
+// A function that itself calls Close should pass its own context. Close then waits only for the
+// functions that have not called it, and ignores that the end of the lease cancels the context. The
+// clients stay open until the caller's lock is released or expires.
 //
 // Close returns when the shutdown is complete or ctx is done. The error names each lock whose
 // release was not acknowledged by every store; the remaining votes expire with their TTL. It
 // matches [ErrNoQuorum] if too few stores acknowledged, in which case the lock stays held until
-// then. Subsequent calls wait for the same shutdown. Closing a nil Locker is a no-op.
+// then. Subsequent calls wait for the same shutdown, which continues for as long as any call waits
+// for it. Closing a nil Locker is a no-op.
 //
 // If the Locker is restoring a store's values, Close lets that continue for about a second, and at
 // most for [ReleaseLimit]. The next client resumes the work.
@@ -36,22 +40,57 @@ func (l *Locker) Close(ctx context.Context) error {
 	if err := requireContext(ctx); err != nil {
 		return &OpError{Op: "close", reasons: []error{err}}
 	}
+	l.closers.Add(1)
+	own, inside := l.exemptCaller(ctx)
+	if len(own) > 0 {
+		var stop context.CancelFunc
+		ctx, stop = withoutLeaseEnd(ctx, own)
+		defer stop()
+	}
 	leases := l.leases.Close()
 	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Key(), b.Key()) })
 	for _, lease := range leases {
 		lease.endForClose()
 	}
 	l.releaseAll(ctx, leases, b.callLimit(&l.defaults))
-	var errs []error
-	select {
-	case <-l.leases.Drained: // takes precedence over a canceled ctx
-	default:
-		select {
-		case <-l.leases.Drained:
-		case <-ctx.Done():
-			errs = append(errs, ctx.Err())
-		}
+	finished := l.leases.Drained
+	if inside {
+		finished = l.leases.Settled
 	}
+	waitErr := awaitClosed(ctx, finished)
+	var closeErr error
+	if inside {
+		l.reports.Flush(ctx)
+		go func() { // exits once all leases are released or have expired
+			<-l.leases.Drained
+			_ = l.shutDown(context.WithoutCancel(ctx)) // a later Close returns the same error
+		}()
+	} else if last := l.closers.Add(-1) == 0; last || waitErr == nil {
+		closeErr = l.shutDown(ctx)
+	}
+	errs := []error{waitErr}
+	for _, lease := range leases {
+		errs = append(errs, lease.leftoverError())
+	}
+	return errors.Join(append(errs, closeErr)...)
+}
+
+// awaitClosed waits until c is closed, which takes precedence over a canceled ctx.
+func awaitClosed(ctx context.Context, c <-chan struct{}) error {
+	select {
+	case <-c:
+	case <-ctx.Done():
+	}
+	select {
+	case <-c:
+		return nil
+	default:
+		return ctx.Err()
+	}
+}
+
+// shutDown stops the background work and closes the clients. It is safe to call repeatedly.
+func (l *Locker) shutDown(ctx context.Context) error {
 	if change := l.stopFollowing(); change != nil { // only now, because Once may still have recorded a tick
 		change.Finish(ctx)
 	}
@@ -59,10 +98,44 @@ func (l *Locker) Close(ctx context.Context) error {
 	l.pool.Close()
 	l.reports.Flush(ctx)
 	l.reports.Close()
-	for _, lease := range leases {
-		errs = append(errs, lease.leftoverError())
+	return l.home.set.Close()
+}
+
+// exemptCaller returns the Locker's leases that ctx derives from, and reports whether a function is
+// running under any of them. Functions that call Close do not wait for themselves or each other.
+func (l *Locker) exemptCaller(ctx context.Context) (own []*Lease, inside bool) {
+	for lease := leaseOf(ctx); lease != nil; lease = leaseOf(lease.values) {
+		if lease.locker != l {
+			continue
+		}
+		own = append(own, lease)
+		lease.d.Lock()
+		if owner := (*Lease)(lease.d.Owner().(*leaseOwner)); owner.inUse {
+			l.leases.Exempt(owner)
+			inside = true
+		}
+		lease.d.Unlock()
 	}
-	return errors.Join(append(errs, l.home.set.Close())...)
+	return own, inside
+}
+
+// withoutLeaseEnd returns a context that is done when ctx is, unless the cause is the end of one of
+// the leases. The deadline of ctx applies in either case.
+func withoutLeaseEnd(ctx context.Context, leases []*Lease) (context.Context, context.CancelFunc) {
+	detached, stop := context.WithoutCancel(ctx), func() {}
+	deadline, timed := ctx.Deadline()
+	if timed {
+		detached, stop = context.WithDeadline(detached, deadline)
+	}
+	detached, cancel := context.WithCancel(detached)
+	unlink := context.AfterFunc(ctx, func() { // ends immediately
+		cause := context.Cause(ctx)
+		ended := slices.ContainsFunc(leases, func(l *Lease) bool { return errors.Is(cause, l.Err()) })
+		if !ended && (!timed || ctx.Err() != context.DeadlineExceeded) {
+			cancel()
+		}
+	})
+	return detached, func() { unlink(); cancel(); stop() }
 }
 
 func (l *Locker) isClosed() bool {
@@ -165,7 +238,7 @@ var errStillRunning = errors.New("the function that holds the lock is still runn
 func (l *Lease) leftoverError() error {
 	l.d.Lock()
 	defer l.d.Unlock()
-	if l.inUse && l.release == nil {
+	if l.inUse && l.release == nil || l.locker.leases.IsExempt(l) {
 		return l.opError("close", errStillRunning)
 	}
 	switch acknowledged, _, done := l.machine.Quorum().ReleaseState(); {

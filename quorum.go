@@ -94,6 +94,7 @@ type Locker struct {
 	acquireLimit driver.Limiter // limits concurrent acquisitions
 	releaseLimit driver.Limiter // limits concurrent releases
 	leases       *driver.Tracker[*Lease]
+	closers      atomic.Int32 // calls of Close that still need the stores
 }
 
 // New returns a Locker for a single store or for a set created by [Combine] or [Open]. It

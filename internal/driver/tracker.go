@@ -10,17 +10,19 @@ import (
 type Tracker[T any] struct {
 	Closing chan struct{} // closed by Close
 	Drained chan struct{} // closed when Close was called and no item is left
+	Settled chan struct{} // closed when Close was called and only exempt items are left
 
 	index  func(T) *int32
 	mu     sync.Mutex
 	closed bool
 	items  []T
+	exempt map[*int32]bool // a subset of items, by index field
 }
 
 // NewTracker returns an empty Tracker. index returns a field of an item that starts at zero and
 // belongs to the Tracker.
 func NewTracker[T any](index func(T) *int32) *Tracker[T] {
-	return &Tracker[T]{Closing: make(chan struct{}), Drained: make(chan struct{}), index: index}
+	return &Tracker[T]{Closing: make(chan struct{}), Drained: make(chan struct{}), Settled: make(chan struct{}), index: index}
 }
 
 // Add registers an item. It returns false if the Tracker is closed and the item is not already
@@ -49,7 +51,30 @@ func (t *Tracker[T]) Replace(old, successor T) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.add(successor)
+	if t.exempt[t.index(old)] {
+		t.exempt[t.index(successor)] = true
+	}
 	t.remove(old)
+}
+
+// Exempt keeps a registered item from delaying Settled.
+func (t *Tracker[T]) Exempt(item T) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.exempt == nil {
+		t.exempt = map[*int32]bool{}
+	}
+	if at := t.index(item); *at > 0 {
+		t.exempt[at] = true
+	}
+	t.checkDrained()
+}
+
+// IsExempt reports whether an item is exempt and still registered.
+func (t *Tracker[T]) IsExempt(item T) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.exempt[t.index(item)]
 }
 
 // Any reports whether match returns true for an item. match must not call the Tracker.
@@ -93,17 +118,24 @@ func (t *Tracker[T]) remove(item T) {
 		last := t.items[end]
 		t.items[at-1], *t.index(last) = last, at
 		clear(t.items[end:])
+		delete(t.exempt, t.index(item))
 		t.items, *t.index(item) = t.items[:end], 0
 	}
 }
 
 func (t *Tracker[T]) checkDrained() {
-	if !t.closed || len(t.items) > 0 {
-		return
+	if t.closed && len(t.items) == len(t.exempt) {
+		closeOnce(t.Settled)
 	}
+	if t.closed && len(t.items) == 0 {
+		closeOnce(t.Drained)
+	}
+}
+
+func closeOnce(c chan struct{}) {
 	select {
-	case <-t.Drained:
+	case <-c:
 	default:
-		close(t.Drained)
+		close(c)
 	}
 }

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -191,5 +195,113 @@ func TestDoDoesNotCallItsFunctionAfterCloseReleasedTheLock(t *testing.T) {
 		if !errors.Is(err, quorum.ErrNotRun) || !errors.Is(err, quorum.ErrClosed) {
 			t.Errorf("Do = %v, want ErrNotRun and ErrClosed", err)
 		}
+	})
+}
+
+// closable fails every call once the Locker has closed it, like a network client.
+type closable struct{ *storetest.Spoiled }
+
+func (c closable) Close() error {
+	c.Set(storetest.Always(storetest.Fail(quorum.Undelivered(errDown))))
+	return nil
+}
+
+func (c closable) Unwrap() quorum.Store { return c.Spoiled }
+
+// owningLocker returns a Locker that closes its clients, whose requests take a millisecond.
+func owningLocker(t *testing.T) (owner, other *quorum.Locker) {
+	var plain []quorum.Store
+	set, err := quorum.Open(t.Context(), []string{"x://a?name=a", "x://b?name=b", "x://c?name=c"}, quorum.Opener{
+		Schemes: []string{"x"},
+		Open: func(_ context.Context, u *url.URL) (quorum.Store, error) {
+			m := memstore.New(u.Host, memstore.WithClock(clock.Go()))
+			plain = append(plain, m)
+			sp := storetest.Spoil(m)
+			c := closable{sp}
+			sp.Set(storetest.Always(storetest.Latency(time.Millisecond)))
+			t.Cleanup(sp.Close)
+			return c, nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := &bed{t: t}
+	return b.lockerOf(set), b.lockerOf(mustCombine(t, quorum.Consensus(), plain...))
+}
+
+// The function follows the manual: it passes its own context to Close.
+func TestCloseFromInsideOneFunctionStillWaitsForTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, other := owningLocker(t)
+		var runs atomic.Int32
+		job := func(context.Context, *quorum.Lease) error { runs.Add(1); time.Sleep(time.Second); return nil }
+		var all sync.WaitGroup
+		all.Go(func() { t.Log(l.Once(t.Context(), "job", "1", job)) })
+		time.Sleep(900 * time.Millisecond)
+		_ = l.Do(t.Context(), "admin", func(ctx context.Context, _ *quorum.Lease) error { return l.Close(ctx) })
+		all.Wait()
+		if err := other.Once(t.Context(), "job", "1", job); err != nil || runs.Load() != 1 {
+			t.Errorf("Once = %v after %d runs, want one run", err, runs.Load())
+		}
+	})
+}
+
+func TestCanceledCloseDoesNotCutShortAnEarlierClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, other := owningLocker(t)
+		var runs atomic.Int32
+		job := func(context.Context, *quorum.Lease) error { runs.Add(1); time.Sleep(time.Second); return nil }
+		var all sync.WaitGroup
+		all.Go(func() { t.Log(l.Once(t.Context(), "job", "1", job)) })
+		time.Sleep(500 * time.Millisecond)
+		all.Go(func() { t.Log(l.Close(context.Background())) })
+		time.Sleep(100 * time.Millisecond)
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		_ = l.Close(canceled)
+		all.Wait()
+		if err := other.Once(t.Context(), "job", "1", job); err != nil || runs.Load() != 1 {
+			t.Errorf("Once = %v after %d runs, want one run", err, runs.Load())
+		}
+	})
+}
+
+func TestCloseFromInsideDoesNotReportAnOutageOfHealthyStores(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := owningLocker(t)
+		must(t, l, "other")
+		_ = l.Do(t.Context(), "admin", func(ctx context.Context, _ *quorum.Lease) error {
+			if err := l.Close(ctx); errors.Is(err, quorum.ErrNoQuorum) {
+				t.Errorf("Close = %v", err)
+			}
+			return nil
+		})
+		time.Sleep(time.Minute) // lets the abandoned releases end
+	})
+}
+
+func TestJobsThatBothCallCloseAreRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, other := owningLocker(t)
+		start := time.Now()
+		var all sync.WaitGroup
+		for i, key := range []string{"a", "b"} {
+			all.Go(func() {
+				_ = l.Once(t.Context(), key, "1", func(ctx context.Context, _ *quorum.Lease) error {
+					time.Sleep(time.Duration(i+1) * time.Second)
+					if err := l.Close(ctx); errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, context.Canceled) {
+						t.Errorf("Close = %v", err)
+					}
+					return nil
+				})
+				if err := other.Once(t.Context(), key, "1", func(context.Context, *quorum.Lease) error { return errors.New("it ran again") }); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		within(t, "both jobs", time.Since(start), 2*time.Second, 3*time.Second)
+		time.Sleep(time.Second) // lets the remaining requests end
 	})
 }
