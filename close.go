@@ -209,9 +209,10 @@ func (l *Lease) releaseForClose(hasSlot bool) {
 	l.d.Do(func(now clock.Instant) {
 		owner := l.d.Owner().(*leaseOwner) // another lease if this one was promoted meanwhile
 		if owner.inUse {
+			owner.skipped = owner.skipped || owner.release == nil
 			l.machine.BeginClose(now)
 		} else if l.machine.Close(now) {
-			owner.hasReleaseSlot = hasSlot
+			owner.hasReleaseSlot, owner.skipped = hasSlot, false
 			return
 		}
 		if hasSlot {
@@ -238,7 +239,7 @@ var errStillRunning = errors.New("the function that holds the lock is still runn
 func (l *Lease) leftoverError() error {
 	l.d.Lock()
 	defer l.d.Unlock()
-	if l.inUse && l.release == nil || l.locker.leases.IsExempt(l) {
+	if l.skipped || l.locker.leases.IsExempt(l) {
 		return l.opError("close", errStillRunning)
 	}
 	switch acknowledged, _, done := l.machine.Quorum().ReleaseState(); {

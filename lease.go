@@ -43,6 +43,7 @@ type Lease struct {
 	listening      bool // subscribed to changes of the key
 	hasReleaseSlot bool
 	inUse          bool // a function runs under the lock, so Close must not release it; see runHolding
+	skipped        bool // Close left the release to that function, which has not sent it
 
 	validUntil    atomic.Int64  // a clock.Instant; in the past once the lease has ended
 	releaseCalled atomic.Bool   // Release was called
@@ -245,6 +246,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 		case <-r.done:
 		default:
 			if l.locker.leases.Add(l) {
+				l.skipped = false
 				l.machine.Release(now)
 			} else { // Close has released any remaining votes
 				l.answerRelease(cmp.Or(l.causeIfLost(), l.opError("release", ErrClosed)))

@@ -305,3 +305,28 @@ func TestJobsThatBothCallCloseAreRecorded(t *testing.T) {
 		time.Sleep(time.Second) // lets the remaining requests end
 	})
 }
+
+// The function returns after its lease has expired, while Close is closing the clients.
+func TestCloseDoesNotReportAnOutageIfAFunctionOutlastsItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stuck := make(chan struct{})
+		set, err := quorum.Open(t.Context(), []string{"x://a?name=a"}, quorum.Opener{
+			Schemes: []string{"x"},
+			Open: func(context.Context, *url.URL) (quorum.Store, error) {
+				return memstore.New("a", memstore.WithClock(clock.Go())), nil
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := (&bed{t: t}).lockerOf(set)
+		var all sync.WaitGroup
+		all.Go(func() { _ = l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }) })
+		synctest.Wait()
+		finish := sync.OnceFunc(func() { close(stuck); all.Wait() })
+		if err := l.Close(deadlineHook{t.Context(), finish}); err == nil || errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("Close = %v, want an error that names the function", err)
+		}
+		finish()
+	})
+}
