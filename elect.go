@@ -60,12 +60,18 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
 		Acquire: func(ctx context.Context, onHolder func(string)) (*Lease, error) {
-			if s.onLeader == nil || b.inspectable() == nil { // Watch reports the holder
-				return l.Acquire(ctx, key, options...)
+			options := options
+			if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
+				options = append(slices.Clone(options), Option{"Elect", true, func(s *settings) { s.onHolder = onHolder }})
 			}
-			return l.Acquire(ctx, key, append(slices.Clone(options), Option{"Elect", true, func(s *settings) { s.onHolder = onHolder }})...)
+			lease, err := l.Acquire(ctx, key, options...)
+			if err == nil {
+				lease.expectHeartbeat(0) // only fn can send heartbeats
+			}
+			return lease, err
 		},
 		Lead: func(ctx context.Context, lease *Lease) (bool, error) {
+			lease.Heartbeat()
 			err := runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
 			return errors.Is(lease.Err(), ErrLost), err // fn's error may refer to another lock
 		},

@@ -243,3 +243,17 @@ func TestPreferredCandidatePreemptsTheLeaderAfterAnOutage(t *testing.T) {
 		})
 	}
 }
+
+// A missed heartbeat must not end a term before the function has started.
+func TestElectExpectsHeartbeatsOnlyWhileTheFunctionRuns(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.spoil[0].Set(storetest.Always(storetest.Hang()))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := b.locker().Elect(ctx, "k", func(ctx context.Context, _ *quorum.Lease) error { return ctx.Err() },
+			quorum.Preferred(false), quorum.Heartbeat(800*time.Millisecond))
+		if err != nil {
+			t.Errorf("Elect = %v after %d terms", err, len(b.eventsOf(quorum.EventAcquired)))
+		}
+	})
+}
