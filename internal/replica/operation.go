@@ -103,17 +103,18 @@ func (u *Operation) awaitRaise(ctx context.Context, s Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*u.Request.Limit)
 	defer cancel()
 	store := NewStore(s, u.Request, 0)
-	for pause := time.Millisecond; ; pause = min(2*pause, maxRaisePause) {
-		a, err := read(ctx, store, RecordKey)
+	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, maxRaisePause) {
+		// The store limits the read. Canceling it could close the connection.
+		a, err := read(context.WithoutCancel(ctx), store, RecordKey)
 		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= u.Request.MaxTTL/2 {
-			return err == nil && a.Complete
+			return err == nil && a.Complete && ctx.Err() == nil
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return false
 		}
 	}
+	return false
 }
 
 const maxRaisePause = 50 * time.Millisecond
