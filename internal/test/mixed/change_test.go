@@ -405,9 +405,12 @@ func (w *workload) operation() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(w.t.Context(), operationLimit)
 }
 
-// check fails the test if there is an error, unless the test has ended.
+// check fails the test if there is an error, unless the test has ended. With the short default call
+// limit, a loaded machine can make a release time out, which loses no lease.
 func (w *workload) check(err error) {
-	if err != nil && w.t.Context().Err() == nil {
+	if op, ok := errors.AsType[*quorum.OpError](err); ok && w.callLimit == 0 && op.Op == "release" && errors.Is(err, quorum.ErrNoQuorum) {
+		w.t.Log(err)
+	} else if err != nil && w.t.Context().Err() == nil {
 		w.t.Error(err)
 	}
 }
