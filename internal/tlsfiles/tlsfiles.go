@@ -2,6 +2,7 @@
 //
 // The files are read again for new connections, so that they can be replaced under a running client.
 // While a file is missing or invalid, as it may be during a replacement, its last valid contents apply.
+// Anything other than a regular file, such as a named pipe, is read only once.
 package tlsfiles
 
 import (
@@ -36,13 +37,13 @@ func Open(dsn *url.URL, secure, ca string) (*Files, error) {
 		return nil, nil
 	}
 	f := &Files{ca: query.Get(ca), cert: query.Get("cert"), key: query.Get("key")}
-	if err := f.readRoots(); err != nil {
+	if err := f.readRoots(f.ca); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, ca, err)
 	}
 	if (f.cert == "") != (f.key == "") {
 		return nil, fmt.Errorf("%w: cert and key must be specified together", quorum.ErrInvalidOption)
 	}
-	if err := f.readPair(); err != nil {
+	if err := f.readPair(f.cert, f.key); err != nil {
 		return nil, fmt.Errorf("%w: cert and key: %w", quorum.ErrInvalidOption, err)
 	}
 	return f, nil
@@ -63,7 +64,9 @@ func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
 // A shared configuration cannot follow the CA file. It would have to replace the standard verification
 // with a callback, and crypto/tls does not tell that callback which IP address was dialed.
 func (f *Files) Config() *tls.Config {
-	_ = f.readRoots() // the last valid contents apply
+	if ca, ok := f.rereadable(f.ca); ok {
+		_ = f.readRoots(ca) // the last valid contents apply
+	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: f.roots.Load()}
 	if pair := f.pair.Load(); pair != nil {
 		config.GetClientCertificate = f.clientCertificate
@@ -73,34 +76,44 @@ func (f *Files) Config() *tls.Config {
 }
 
 func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	_ = f.readPair() // the last valid contents apply
+	cert, certOK := f.rereadable(f.cert)
+	if key, keyOK := f.rereadable(f.key); certOK && keyOK {
+		_ = f.readPair(cert, key) // the last valid contents apply
+	}
 	if pair := f.pair.Load(); request.SupportsCertificate(pair) == nil {
 		return pair, nil
 	}
 	return &tls.Certificate{}, nil // like crypto/tls, let the server decide whether it needs one
 }
 
-func (f *Files) readRoots() error {
-	if f.ca == "" {
+// rereadable returns the path at which to read a file again, and whether it is a regular file. Opening a
+// named pipe would block until it has another writer.
+func (f *Files) rereadable(path string) (string, bool) {
+	info, err := os.Stat(path)
+	return path, err == nil && info.Mode().IsRegular()
+}
+
+func (f *Files) readRoots(ca string) error {
+	if ca == "" {
 		return nil
 	}
-	text, err := os.ReadFile(f.ca)
+	text, err := os.ReadFile(ca)
 	if err != nil {
 		return err
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s contains no PEM certificate", f.ca)
+		return fmt.Errorf("%s contains no PEM certificate", ca)
 	}
 	f.roots.Store(roots)
 	return nil
 }
 
-func (f *Files) readPair() error {
-	if f.cert == "" {
+func (f *Files) readPair(cert, key string) error {
+	if cert == "" {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err == nil {
 		f.pair.Store(&pair)
 	}
