@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/testserver"
@@ -103,4 +104,32 @@ func TestNewConnectionsUseReplacedCA(t *testing.T) {
 	replace(t, old.CA, os.DevNull)
 	want("new server while the file is empty", "127.0.0.1", next, true)
 	want("old server while the file is empty", "127.0.0.1", old, false)
+}
+
+func TestRelativePathsIgnoreLaterWorkingDirectory(t *testing.T) {
+	own, other := testserver.NewCertificates(t), testserver.NewCertificates(t)
+	enter := func(ca string, pair testserver.KeyPair) string {
+		dir := t.TempDir()
+		t.Chdir(dir)
+		replace(t, "ca.pem", ca)
+		replace(t, "cert.pem", pair.Cert)
+		replace(t, "key.pem", pair.Key)
+		return dir
+	}
+	first := enter(own.CA, own.Client)
+	files, err := tlsfiles.Open(&url.URL{Scheme: "safe", RawQuery: "ca=ca.pem&cert=cert.pem&key=key.pem"}, "safe", "ca")
+	if err != nil {
+		t.Fatal(err)
+	}
+	enter(other.CA, own.Admin)
+	if _, err := handshake(t, files.Config(), "127.0.0.1", other.Server); err == nil {
+		t.Error("the CA in the new working directory is trusted")
+	}
+	if user, err := handshake(t, files.Config(), "127.0.0.1", own.Server); user != "client" || err != nil {
+		t.Errorf("user %q (%v), want client", user, err)
+	}
+	replace(t, filepath.Join(first, "ca.pem"), other.CA)
+	if _, err := handshake(t, files.Config(), "127.0.0.1", other.Server); err != nil {
+		t.Errorf("after the original CA file was replaced: %v", err)
+	}
 }

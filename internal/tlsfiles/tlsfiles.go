@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorum"
@@ -19,6 +20,7 @@ import (
 // Files holds the PEM files of a DSN. It is safe for concurrent use.
 type Files struct {
 	ca, cert, key string // paths; empty if the DSN omits them
+	dir           string // the working directory at Open, or empty if it is unknown
 
 	// The last valid contents.
 	roots atomic.Pointer[x509.CertPool]
@@ -37,6 +39,7 @@ func Open(dsn *url.URL, secure, ca string) (*Files, error) {
 		return nil, nil
 	}
 	f := &Files{ca: query.Get(ca), cert: query.Get("cert"), key: query.Get("key")}
+	f.dir, _ = os.Getwd()
 	if err := f.readRoots(f.ca); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, ca, err)
 	}
@@ -89,6 +92,12 @@ func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Cer
 // rereadable returns the path at which to read a file again, and whether it is a regular file. Opening a
 // named pipe would block until it has another writer.
 func (f *Files) rereadable(path string) (string, bool) {
+	if !filepath.IsAbs(path) {
+		if f.dir == "" {
+			return "", false
+		}
+		path = f.dir + string(filepath.Separator) + path // filepath.Join would misread ".." after a symbolic link
+	}
 	info, err := os.Stat(path)
 	return path, err == nil && info.Mode().IsRegular()
 }
