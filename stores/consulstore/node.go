@@ -56,8 +56,12 @@ func (s *Store) createSession(ctx context.Context, entry api.SessionEntry) (id s
 		err = create("")
 		return id, true, err
 	}
-	if err = create(sessionNode); err != nil && strings.Contains(err.Error(), missingNode) {
-		if err = s.registerNode(ctx); err == nil {
+	err = create(sessionNode)
+	for _, register := range []func(context.Context) error{s.registerNode, s.setNode} {
+		if err == nil || !strings.Contains(err.Error(), missingNode) {
+			break
+		}
+		if err = register(ctx); err == nil {
 			err = create(sessionNode)
 		}
 	}
@@ -79,6 +83,16 @@ func (s *Store) registerNode(ctx context.Context) error {
 	return s.doIn(ctx, s.sessionSlots, func() error {
 		node := &api.CatalogRegistration{Node: sessionNode, Address: sessionNodeAddress, Datacenter: s.datacenter, SkipNodeUpdate: true}
 		_, err := s.client.Catalog().Register(node, s.writeOptions(ctx))
+		return err
+	})
+}
+
+// setNode adds sessionNode in a transaction, which always needs the permission. Unlike a registration,
+// a transaction follows the datacenter in the client's configuration, which the store cannot read.
+func (s *Store) setNode(ctx context.Context) error {
+	ops := api.TxnOps{{Node: &api.NodeTxnOp{Verb: api.NodeSet, Node: api.Node{Node: sessionNode, Address: sessionNodeAddress}}}}
+	return s.doIn(ctx, s.sessionSlots, func() error {
+		_, err := s.client.Raw().Write("/v1/txn", ops, new(api.TxnResponse), s.writeOptions(ctx))
 		return err
 	})
 }
