@@ -95,6 +95,14 @@ func (b *backend) inspectHealth(ctx context.Context, key string) (*Status, error
 
 // inspectHolders is Inspect without the evaluation of the set's health.
 func (b *backend) inspectHolders(ctx context.Context, key string) (*Status, error) {
+	return b.inspectHoldersUntil(ctx, key, nil)
+}
+
+// enoughStates reports whether the replies of the stores so far make the others unnecessary.
+type enoughStates func([]fanout.Reply[State]) bool
+
+// inspectHoldersUntil is inspectHolders that may end early; see [fanout.Enough]. enough may be nil.
+func (b *backend) inspectHoldersUntil(ctx context.Context, key string, enough enoughStates) (*Status, error) {
 	err := b.require(ctx)
 	if err == nil {
 		err = checkKey(key, b.set.Limits().MaxKey)
@@ -104,7 +112,7 @@ func (b *backend) inspectHolders(ctx context.Context, key string) (*Status, erro
 	}
 	// Ending one quarantine can provide the quorum that another one is waiting for.
 	for before := len(b.set.leaves) + 1; ; {
-		s := b.inspect(ctx, key, nil)
+		s := b.inspect(ctx, key, nil, enough)
 		states := summarize(s.Stores)
 		quarantined := status.CountQuarantined(states)
 		if quarantined >= before || !b.evaluator().QuarantinesMayEnd(states) {
@@ -116,8 +124,8 @@ func (b *backend) inspectHolders(ctx context.Context, key string) (*Status, erro
 }
 
 // inspect queries the stores for the holders of a key, skipping those with an error in failed. If
-// two members are the same server, only the first counts.
-func (b *backend) inspect(ctx context.Context, key string, failed []error) *Status {
+// two members are the same server, only the first counts. If enough is not nil, failed must be.
+func (b *backend) inspect(ctx context.Context, key string, failed []error, enough enoughStates) *Status {
 	leaves := b.set.leaves
 	s := &Status{Key: key, Stores: make([]StoreStatus, len(leaves))}
 	var queried []int
@@ -131,7 +139,16 @@ func (b *backend) inspect(ctx context.Context, key string, failed []error) *Stat
 		queried, stores = append(queried, i), append(stores, m)
 	}
 	servers := make([]string, len(leaves))
-	for n, r := range fanOut(ctx, b.queryLimit(), stores, func(ctx context.Context, m Store) (State, error) { return inspectStore(ctx, m, b.request(key)) }) {
+	query := func(ctx context.Context, m Store) (State, error) { return inspectStore(ctx, m, b.request(key)) }
+	var replies []fanout.Reply[State]
+	if enough == nil {
+		replies = fanOut(ctx, b.queryLimit(), stores, query)
+	} else {
+		replies = fanout.Enough(ctx, b.queryLimit(), recoveryStores(stores), func(ctx context.Context, m recovery.Store) (State, error) {
+			return query(ctx, m.(storeAdapter).Store)
+		}, enough)
+	}
+	for n, r := range replies {
 		if timeout := (*fanout.TimeoutError)(nil); errors.As(r.Err, &timeout) {
 			r.Err = fanout.CallTimeout(timeout.Limit, false, timeout.Err) // names the option
 		}
@@ -267,11 +284,11 @@ func (l *Locker) List(ctx context.Context, limit int) (*Listing, error) {
 
 func (b *backend) list(ctx context.Context, limit int) *Listing {
 	// Any key shows which stores respond, vote and serve this set.
-	stores := b.inspect(ctx, "quorum", nil).Stores
+	stores := b.inspect(ctx, "quorum", nil, nil).Stores
 	search := &status.Search[*Status]{Limit: limit, Failed: storeErrors(stores)}
 	var overlooked atomic.Bool // a listed key may be held in stores that could not be inspected
 	search.Inspect = func(ctx context.Context, key string, skip []error) (*Status, bool, []error) {
-		s := b.inspect(ctx, key, skip)
+		s := b.inspect(ctx, key, skip, nil)
 		held := slices.ContainsFunc(s.Stores, func(of StoreStatus) bool { return len(of.State.Holders) > 0 })
 		if !held && b.set.shape.IsQuorum(func(i int) bool { return s.Stores[i].Err != nil }) {
 			overlooked.Store(true)

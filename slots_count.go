@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/fanout"
 )
 
 // This file keeps clients with different numbers of slots from holding slots at the same time.
@@ -156,10 +157,25 @@ type countView struct {
 	began clock.Instant
 }
 
-// inspectCount returns the responses of at least a quorum.
+// inspectCount returns the responses of at least a quorum. It does not wait for slow stores once a
+// quorum has responded that also did in the earlier inspection, if any, and no vote disagrees.
 func (s *Slots) inspectCount(ctx context.Context, b *backend, earlier *countView) (_ *countView, err error) {
 	view := &countView{set: b.set, clock: s.locker.defaults.clock, began: s.locker.defaults.clock.Now()}
-	if view.Status, err = b.inspectHolders(ctx, s.key+countSuffix); err != nil {
+	enough := func(replies []fanout.Reply[State]) bool {
+		for i, r := range replies {
+			if r.Err != nil {
+				continue
+			}
+			duplicate := slices.ContainsFunc(replies[:i], func(o fanout.Reply[State]) bool { return o.Value.Server == r.Value.Server })
+			if duplicate && r.Value.Server != "" || slices.ContainsFunc(r.Value.Holders, s.disagrees) {
+				return false
+			}
+		}
+		return b.set.shape.IsQuorum(func(i int) bool {
+			return replies[i].Err == nil && !replies[i].Value.Quarantine && (earlier == nil || earlier.responded(i))
+		})
+	}
+	if view.Status, err = b.inspectHoldersUntil(ctx, s.key+countSuffix, enough); err != nil {
 		return nil, err
 	}
 	if !b.set.shape.IsQuorum(view.responded) {

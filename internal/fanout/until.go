@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // Until is like [All], but does not wait for the slowest stores. Once enough returns true for the
@@ -62,4 +64,50 @@ func Start[S Store, T any](ctx context.Context, limit time.Duration, stores []S,
 	}
 	finish()
 	return results
+}
+
+// Enough is like [All], but for callers that can repeat the calls instead of waiting for a slow
+// store. Once enough returns true for the replies so far, it waits for the rest only as long as a
+// repetition would take. Missing replies then have [ErrPending].
+//
+// ctx ends only the wait. The calls continue until limit has passed, for the reason given at [Until].
+func Enough[S Store, T any](
+	ctx context.Context, limit time.Duration, stores []S, call func(context.Context, S) (T, error), enough func([]Reply[T]) bool,
+) []Reply[T] {
+	begin := time.Now()
+	replies := make([]Reply[T], len(stores))
+	for i := range replies {
+		replies[i].Err = ErrPending
+	}
+	if ctx.Err() != nil {
+		return replies
+	}
+	results := Start(context.WithoutCancel(ctx), limit, stores, call)
+	timeout := time.NewTimer(limit)
+	defer timeout.Stop()
+	waitsForAll := true
+	for range stores {
+		select {
+		case r := <-results:
+			if o := stores[r.Store].Outcome(r.Err); (o == core.Unknown || o == core.Undelivered) && time.Since(begin) >= limit {
+				r.Err = &TimeoutError{Limit: limit, Err: r.Err}
+			}
+			replies[r.Store] = r
+		case <-timeout.C:
+			for i := range replies {
+				if waitsForAll && !replies[i].responded {
+					replies[i].Err = &TimeoutError{Limit: limit}
+				}
+			}
+			return replies
+		case <-ctx.Done():
+			return replies
+		}
+		if waitsForAll && enough(replies) {
+			waitsForAll = false
+			took := time.Since(begin)
+			timeout.Reset(min(max(took, time.Millisecond), limit-took))
+		}
+	}
+	return replies
 }
