@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,6 +85,7 @@ func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 	defer call.releaseRest(ctx)
 	var last error // from the last uninterrupted pass
 	for {
+		hadSlot := call.slot != nil
 		slot, err := call.try(ctx)
 		if err == nil {
 			return slot, nil
@@ -99,7 +101,9 @@ func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 		case set.wait > 0 && !time.Now().Before(call.deadline):
 			return nil, withEndCause(last, context.DeadlineExceeded)
 		}
-		if err := call.wait(ctx); err != nil && ctx.Err() == nil && !retryable(err, set.failOnOutage) {
+		if hadSlot || errors.Is(err, ErrLost) {
+			sleep(ctx, call.pause()) // a slot was released unused, so queuing might not wait at all
+		} else if err := call.queue(ctx); err != nil && ctx.Err() == nil && !retryable(err, set.failOnOutage) {
 			return nil, err
 		}
 	}
@@ -112,7 +116,8 @@ func (s *Slots) TryAcquire(ctx context.Context, options ...Option) (*Slot, error
 
 // retryable reports whether an acquisition that failed may succeed later.
 func retryable(err error, failOnOutage bool) bool {
-	return errors.Is(err, ErrHeld) && !errors.Is(err, errNested) || errors.Is(err, ErrNoQuorum) && !failOnOutage && !errors.Is(err, errUnsuitable)
+	return errors.Is(err, ErrLost) && !errors.Is(err, ErrNoQuorum) ||
+		errors.Is(err, ErrHeld) && !errors.Is(err, errNested) || errors.Is(err, ErrNoQuorum) && !failOnOutage && !errors.Is(err, errUnsuitable)
 }
 
 func (s *Slots) slotKey(i int) string { return fmt.Sprintf("%s#%d", s.key, i+1) }
@@ -125,10 +130,9 @@ type slotCall struct {
 	settings *settings
 	deadline time.Time // the end of a positive Wait
 
-	count   *Lease // the count lock, if it has passed verifyCount
-	slot    *Lease
-	index   int  // of slot
-	backOff bool // the last slot was released unused, so it may be free
+	count *Lease // the count lock, if it has passed verifyCount
+	slot  *Lease
+	index int // of slot
 }
 
 // acquire acquires a lock with the caller's options. Heartbeats are not due until the call returns.
@@ -154,38 +158,43 @@ func (c *slotCall) releaseRest(ctx context.Context) {
 	discardLease(ctx, &c.count)
 }
 
-// try makes one pass to acquire whichever of the count lock and a slot the call lacks.
+// try acquires whichever of the count lock and a slot the call lacks. Acquiring one can outlast the
+// other, so it makes a second pass if necessary. After a failure, the call has no slot.
 func (c *slotCall) try(ctx context.Context) (*Slot, error) {
-	// These limits run from the acquisition, so an earlier count lock would end before the slot.
-	timed := c.settings.noRenew || c.settings.maxHold > 0 || c.settings.minHold > 0
-	if timed || c.count.Err() != nil {
-		count, err := c.acquireCount(ctx)
-		discardLease(ctx, &c.count)
-		if c.count = count; err != nil {
-			c.backOff = c.slot != nil
+	var lost error
+	for range 2 {
+		if err := c.refreshCount(ctx); err != nil {
 			discardLease(ctx, &c.slot)
 			return nil, err
 		}
-	}
-	if c.slot == nil {
-		var err error
-		if c.n == 1 && c.settings.wait != 0 && !timed {
-			err = c.wait(ctx) // there is no other slot to try first
+		if c.slot.Err() != nil {
+			discardLease(ctx, &c.slot)
+			if err := c.tryEachSlot(ctx); err != nil {
+				return nil, err
+			}
 		}
-		if c.slot == nil && (err == nil || ctx.Err() == nil) {
-			err = c.tryEachSlot(ctx)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if c.count.Err() != nil {
-			return c.try(ctx) // only once, because the call has a slot now
+		if lost = cmp.Or(c.count.Err(), c.slot.Err()); lost == nil {
+			g := newGroup(ctx)
+			g.add(c.count, c.slot)
+			c.count, c.slot = nil, nil
+			return &Slot{g.complete(), c.index + 1}, nil
 		}
 	}
-	g := newGroup(ctx)
-	g.add(c.count, c.slot)
-	c.count, c.slot = nil, nil
-	return &Slot{g.complete(), c.index + 1}, nil
+	c.releaseRest(ctx)
+	return nil, c.failed(lost)
+}
+
+// refreshCount ensures that the call has a count lock that lasts about as long as a new slot.
+func (c *slotCall) refreshCount(ctx context.Context) error {
+	// These limits run from the acquisition, so an earlier count lock would end before the slot.
+	limited := c.settings.noRenew || c.settings.maxHold > 0 || c.settings.minHold > 0
+	if !limited && c.count.Err() == nil {
+		return nil
+	}
+	count, err := c.acquireCount(ctx)
+	discardLease(ctx, &c.count)
+	c.count = count
+	return err
 }
 
 // tryEachSlot tries each slot once, beginning with a random one.
@@ -204,25 +213,24 @@ func (c *slotCall) tryEachSlot(ctx context.Context) (err error) {
 	return c.failed(fmt.Errorf("%w: all %d slots are in use", ErrHeld, c.n))
 }
 
-// wait queues for one slot and keeps it, because a released slot would go to the next waiter. It
-// waits at most a second, because another slot may become free.
-func (c *slotCall) wait(ctx context.Context) (err error) {
+// pause returns the time until the next pass: at most a second, because any slot may become free.
+func (c *slotCall) pause() time.Duration {
 	pause := slotWait/2 + rand.N(slotWait/2)
 	if c.settings.wait > 0 {
 		pause = min(pause, max(time.Until(c.deadline), 0))
 	}
-	if c.backOff {
-		c.backOff = false
-		sleep(ctx, pause)
-		return nil
-	}
+	return pause
+}
+
+// queue waits for one slot and keeps it, because a released slot would go to the next waiter.
+func (c *slotCall) queue(ctx context.Context) (err error) {
 	c.index = rand.IntN(c.n)
 	for tried := 0; c.locker.backend().heldBy(ctx, c.slotKey(c.index)) != nil; c.index = (c.index + 1) % c.n {
 		if tried++; tried == c.n {
 			return c.failed(errNested) // this call chain holds every slot
 		}
 	}
-	c.slot, err = c.acquire(ctx, c.slotKey(c.index), Wait(pause))
+	c.slot, err = c.acquire(ctx, c.slotKey(c.index), Wait(c.pause()))
 	return err
 }
 

@@ -417,3 +417,23 @@ func TestMaxHoldDoesNotSlowAContendedSlotWithAHungStore(t *testing.T) {
 		}
 	})
 }
+
+// The check of the count outlasts the slot that the waiter has just received.
+func TestSlotAcquireDoesNotReturnALostSlot(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		busy := must(t, b.locker(), "pool#1")
+		var all sync.WaitGroup
+		all.Go(func() {
+			time.Sleep(100 * time.Millisecond)
+			other := must(t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=3")) // an earlier release
+			_ = busy.Release(t.Context())
+			time.Sleep(1200 * time.Millisecond)
+			_ = other.Release(t.Context())
+		})
+		slot, err := mustSlots(t, b.locker(), 1).Acquire(t.Context(), quorum.MaxHold(time.Second))
+		if err == nil && slot.Err() != nil {
+			t.Errorf("Acquire succeeded with a lost slot: %v", slot.Err())
+		}
+		all.Wait()
+	})
+}
