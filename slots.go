@@ -102,7 +102,7 @@ func (s *Slots) Acquire(ctx context.Context, options ...Option) (*Slot, error) {
 			return nil, withEndCause(last, context.DeadlineExceeded)
 		}
 		if hadSlot || errors.Is(err, ErrLost) {
-			sleep(ctx, call.pause()) // a slot was released unused, so queuing might not wait at all
+			call.sleep(ctx, call.pause()) // a slot was released unused, so queuing might not wait at all
 		} else if err := call.queue(ctx); err != nil && ctx.Err() == nil && !retryable(err, set.failOnOutage) {
 			return nil, err
 		}
@@ -220,6 +220,17 @@ func (c *slotCall) pause() time.Duration {
 		pause = min(pause, max(time.Until(c.deadline), 0))
 	}
 	return pause
+}
+
+// sleep waits for d, and returns false if ctx is done or the Locker is closed first.
+func (c *slotCall) sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+	case <-c.locker.leases.Closing:
+	}
+	return false
 }
 
 // queue waits for one slot and keeps it, because a released slot would go to the next waiter.

@@ -16,12 +16,23 @@ import (
 
 // acquireCount returns a count lock that has passed verifyCount.
 func (c *slotCall) acquireCount(ctx context.Context) (*Lease, error) {
+	checking, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() { // exits when acquireCount returns
+		select {
+		case <-c.locker.leases.Closing:
+			stop()
+		case <-checking.Done():
+		}
+	}()
 	// A client that is going to be rejected must not take the count lock, because earlier releases
 	// fail as soon as they see another count. This check is not needed for safety, so it leaves
 	// the reporting of other errors to the acquisition, and a busy client skips it.
 	verified := c.verified.Load()
 	if (verified == nil || time.Since(*verified) > slotWait) && ctx.Err() == nil && !c.locker.isClosed() {
-		holders, err := c.countHolders(ctx)
+		limited, cancel := c.withinWait(checking)
+		holders, err := c.countHolders(limited)
+		cancel()
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
@@ -33,7 +44,10 @@ func (c *slotCall) acquireCount(ctx context.Context) (*Lease, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.verifyCount(ctx); err != nil {
+	if err := c.verifyCount(checking); err != nil {
+		if c.locker.isClosed() {
+			err = c.failed(ErrClosed)
+		}
 		c.verified.Store(nil)
 		releaseUnused(ctx, count)
 		return nil, err
@@ -43,13 +57,21 @@ func (c *slotCall) acquireCount(ctx context.Context) (*Lease, error) {
 	return count, nil
 }
 
+// withinWait limits ctx to a positive Wait.
+func (c *slotCall) withinWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if c.settings.wait <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithDeadline(ctx, c.deadline)
+}
+
 // verifyCount returns nil if no client with another count can use a slot for as long as the caller
 // keeps its count lock.
 //
 // Of two clients that disagree, the later one sees the other's count lock, because any two quorums
 // intersect. Clients that arrive after the first inspection therefore give way to the caller, and
 // only those that it reveals need to be gone. If the caller's count is the older one, they are
-// about to be rejected, so verifyCount gives them the time for that.
+// about to be rejected, so verifyCount gives them the time for that, within Wait.
 func (c *slotCall) verifyCount(ctx context.Context) error {
 	owners, err := c.findOwners(ctx)
 	if err == nil {
@@ -60,11 +82,17 @@ func (c *slotCall) verifyCount(ctx context.Context) error {
 	}
 	others := slices.DeleteFunc(owners.all(), c.agrees)
 	giveUp := time.Now().Add(rejectionCalls * c.locker.backend().callLimit(c.settings))
+	ctx, cancel := c.withinWait(ctx)
+	defer cancel()
 	for pause := c.settings.backoffMin; len(others) > 0; pause = min(2*pause, c.settings.backoffMax) {
-		if !time.Now().Before(giveUp) || !sleep(ctx, min(pause, time.Until(giveUp))) {
+		waited := time.Now().Before(giveUp) && sleep(ctx, min(pause, time.Until(giveUp)))
+		if waited {
+			owners, err = c.findOwners(ctx)
+		}
+		if !waited || ctx.Err() != nil {
 			return c.failed(fmt.Errorf("%w: a client with another slot count has not withdrawn yet: %s", ErrHeld, others[0].Label))
 		}
-		if owners, err = c.findOwners(ctx); err == nil {
+		if err == nil {
 			err = c.checkOldest(owners.holders)
 		}
 		if err != nil {

@@ -437,3 +437,33 @@ func TestSlotAcquireDoesNotReturnALostSlot(t *testing.T) {
 		all.Wait()
 	})
 }
+
+// A client of an earlier release crashed after it had taken the count lock with another count.
+func (b *bed) leaveOtherSlotCount() {
+	must(b.t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=2"))
+	b.settle()
+	must(b.t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=3"))
+	b.settle()
+}
+
+func TestSlotWaitBoundsTheCheckOfTheCount(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.leaveOtherSlotCount()
+		start := time.Now()
+		_, _ = mustSlots(t, b.locker(), 2).Acquire(t.Context(), quorum.Wait(100*time.Millisecond))
+		within(t, "Acquire with a Wait of 100ms", time.Since(start), 0, 500*time.Millisecond)
+	})
+}
+
+func TestCloseEndsTheCheckOfTheSlotCount(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.leaveOtherSlotCount()
+		l := b.locker()
+		time.AfterFunc(100*time.Millisecond, func() { _ = l.Close(context.Background()) })
+		start := time.Now()
+		if _, err := mustSlots(t, l, 2).TryAcquire(t.Context()); !errors.Is(err, quorum.ErrClosed) {
+			t.Errorf("got %v, want ErrClosed", err)
+		}
+		within(t, "TryAcquire", time.Since(start), 0, 500*time.Millisecond)
+	})
+}
