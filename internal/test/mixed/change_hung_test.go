@@ -16,7 +16,7 @@ import (
 // The usual reason for a change is a dead machine, whose connections stay open but never respond.
 // Run with -v to see the duration of each command and the longest pause in acquisitions.
 func TestChangeWithAHungServerLosesNoLease(t *testing.T) {
-	const ttl = 3 * time.Second // too short to share the CPU with the parallel tests of this package
+	const ttl = 3 * time.Second // too short to share the CPU with other tests, so nothing here is parallel
 	command := buildCommand(t)
 	for _, row := range []struct {
 		name, to, step string
@@ -26,7 +26,6 @@ func TestChangeWithAHungServerLosesNoLease(t *testing.T) {
 		{"abandoned at joined", "d e f", "abandon"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			t.Parallel() // they mostly wait
 			from, to := storeSet{"a b c", ttl}, storeSet{row.to, ttl}
 			s, servers := newRedisSite(t, command, from, "a b c d e f")
 			s.start()
