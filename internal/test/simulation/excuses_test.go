@@ -80,8 +80,6 @@ var (
 		"the lease ends with a LostError if too few stores confirm the demotion")
 	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
 		"LostQuorum means that too few stores still have a record of the lease")
-	excuseRejectedRepair = permit("rejected repair", "store.go",
-		"KindRepair uses the given token, and is rejected if the key's counter is already higher.")
 	excuseStrayVotes = permit("stray votes", "docs/safety.md",
 		"If a holder crashes, or a failed acquisition cannot be rolled back, the votes that remain in the stores expire with the TTL.")
 	excuseUnacknowledged = permit("unacknowledged release", "docs/errors.md",

@@ -21,9 +21,6 @@ type history struct {
 	written string                   // the newest acknowledged lock value
 	read    string                   // the newest lock value that a holder has read
 	ticks   map[string]*tickHistory
-
-	repairMu sync.Mutex // links take it, so it must not be held while the library is called
-	repairs  []rejectedRepair
 }
 
 // grant is a fencing token and the time at which a client received it.
@@ -37,14 +34,6 @@ type tickHistory struct {
 	succeeded bool // a function has returned nil
 	recorded  bool // a call has confirmed the completion
 	reopened  bool // a call has used Again
-}
-
-// rejectedRepair is a store's refusal to add its vote to a lease that is held.
-type rejectedRepair struct {
-	at      time.Duration
-	process *process
-	key     string
-	store   int
 }
 
 func newHistory() history {
@@ -73,24 +62,6 @@ func (h *history) anyCall(s span, match func(*call) bool) bool {
 // forced reports whether a request of Force may have reached key in s. It requires the mutex.
 func (h *history) forced(key string, s span) bool {
 	return h.anyCall(s.since(lateLimit), func(c *call) bool { return c.workload == workForce && c.key == key })
-}
-
-func (h *history) recordRejectedRepair(r rejectedRepair) {
-	h.repairMu.Lock()
-	defer h.repairMu.Unlock()
-	h.repairs = append(h.repairs, r)
-}
-
-// rejectedRepairs returns the stores that refused to add their vote to a lease of p in s.
-func (h *history) rejectedRepairs(p *process, key string, s span) (stores storeMask) {
-	h.repairMu.Lock()
-	defer h.repairMu.Unlock()
-	for _, r := range h.repairs {
-		if r.process == p && r.key == key && s.overlaps(span{r.at, r.at}) {
-			stores |= only(r.store)
-		}
-	}
-	return stores
 }
 
 // pool returns a name for the keys whose holders can block the waiters of key.

@@ -133,13 +133,7 @@ func (l *link) Limits() quorum.Limits {
 }
 
 func (l *link) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	return send(ctx, l, "Acquire", &r, func(ctx context.Context) (quorum.Grant, error) {
-		grant, err := l.store.Acquire(ctx, r)
-		if s := l.process.sim; r.Kind == quorum.KindRepair && quorum.OutcomeOf(err) == quorum.OutcomeContended {
-			s.history.recordRejectedRepair(rejectedRepair{s.now(), l.process, r.Key, l.id})
-		}
-		return grant, err
-	})
+	return send(ctx, l, "Acquire", &r, func(ctx context.Context) (quorum.Grant, error) { return l.store.Acquire(ctx, r) })
 }
 
 func (l *link) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {

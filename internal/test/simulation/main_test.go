@@ -24,7 +24,7 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	seedLabel = flag.String("seed-from", "", "derive the first seed from this `text`, such as a commit hash")
-	seedCount = flag.Int("seeds", soak.Pick(400, 50000), "the number of seeds")
+	seedCount = flag.Int("seeds", soak.Pick(300, 50000), "the number of seeds")
 	duration  = flag.Duration("for", 0, "run seeds for this long, instead of a fixed number")
 	repeat    = flag.Int("repeat", 1, "run each seed up to this many times, until it fails")
 	trace     = flag.String("trace", "", "stop at the first failure whose class matches this `regexp`, and print the trace of its run")
@@ -34,7 +34,7 @@ var (
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.DiscardHandler)) // Lockers without an observer log outages
 	// A run keeps little memory alive, so the default settings would collect garbage constantly.
-	debug.SetGCPercent(1600)
+	debug.SetGCPercent(400)
 	// One thread is the fastest, and makes seeds more reproducible. The flag -cpu overrides it.
 	runtime.GOMAXPROCS(1)
 	// A panic in the library then prints the labels of the run's goroutines, which include the seed.

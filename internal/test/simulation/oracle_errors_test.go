@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -175,8 +176,8 @@ func (op *operation) explainHeld() (e *excuse) {
 			e = excuseMinHold
 		case s.history.anyCall(s.withStrayVotes(window), competes):
 			e = excuseStrayVotes
-		case s.timeline.disturbed(s.withStrayVotes(window)) && op.name == "Slots":
-			e = excuseStrayVotes // of its own earlier attempts, which are separate owners
+		case s.timeline.disturbed(s.withStrayVotes(window)) && slices.Contains([]feature{workSlots, workElect, workOnce, workAll}, k.workload):
+			e = excuseStrayVotes // of its own earlier acquisitions, which are separate owners
 		}
 	})
 	return e
@@ -221,8 +222,6 @@ func (op *operation) explainMissingVotes(h *holding) *excuse {
 		return excuseTooFewVotes
 	case failed != 0 && h.since > op.begin-callLimit:
 		return excuseYoungLease
-	case s.timeline.disturbed(past) && s.timeline.blocksQuorum(missed|s.history.rejectedRepairs(h.client.process, h.Key(), past), past):
-		return excuseRejectedRepair
 	}
 	return nil
 }

@@ -74,8 +74,6 @@ func (s *simulation) explainFailedRenewals(h *holding, reason quorum.LossReason)
 		return excuseDemotion // a young lease has no vote to spare
 	case !couldRenew(missed):
 		return excuseTooFewVotes
-	case s.timeline.disturbed(past) && !couldRenew(missed|s.history.rejectedRepairs(p, h.Key(), past)):
-		return excuseRejectedRepair
 	}
 	return nil
 }
