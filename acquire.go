@@ -154,6 +154,9 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 			break
 		}
 	}
+	if interruption != nil && limited.Err() != nil && ctx.Err() == nil { // Wait elapsed while the stage was being read
+		interruption = withReasons(interruption, func(e *OpError) { e.reasons = []error{ErrNoQuorum, errStageUnknown, limited.Err()} })
+	}
 	if interruption != nil {
 		a.err = interruption
 		a.pending.failed.reportFailure(a.err)

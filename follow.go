@@ -53,7 +53,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		moves := from.moves.Load()
 		old, new := sides(from, to)
 		if old.fingerprint == new.fingerprint {
-			if old != from.backend() {
+			if !previous.mayEnd(last) {
 				return nil, changeInProgressError(last)
 			}
 			return from, nil // other clients use these servers, even if the new list reuses a name
@@ -66,7 +66,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 			p.joint = previous.route.Load().joint.backendConfig
 			return p.lockerAt(ctx, last)
 		}
-		if !previous.mayBeReplacedBy(p, last) {
+		if !previous.mayEnd(last) && !previous.isCorrectedBy(p) {
 			return nil, changeInProgressError(last)
 		}
 		at := p.read(ctx)
@@ -194,17 +194,23 @@ func (r *route) matches(p *changePlan) bool {
 	return r.old.fingerprint == p.old.fingerprint() && r.new.fingerprint == p.new.fingerprint()
 }
 
-// mayBeReplacedBy reports whether the Locker may follow p instead of c, which may be nil. last is c's
-// latest reading. While c may be in progress, it is not known which of its sets precedes the next.
-func (c *followedChange) mayBeReplacedBy(p *changePlan, last core.Location) bool {
+// isCorrectedBy reports whether p has the same sets as c, from which the Locker has not moved yet.
+func (c *followedChange) isCorrectedBy(p *changePlan) bool {
+	r := c.route.Load()
+	return r.target() == core.PositionOld && r.matches(p)
+}
+
+// mayEnd reports whether the Locker may stop following c, which may be nil. last is c's latest
+// reading. While c may be in progress, it is not known which of its sets precedes the next.
+func (c *followedChange) mayEnd(last core.Location) bool {
 	if c == nil {
 		return true
 	}
-	switch r := c.route.Load(); r.target() {
+	switch c.route.Load().target() {
 	case core.PositionNew:
 		return true
 	case core.PositionOld:
-		return last.Settled || r.matches(p) || !c.Active() || c.to.isClosed()
+		return last.Settled || !c.Active() || c.to.isClosed()
 	}
 	return false
 }

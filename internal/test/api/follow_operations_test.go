@@ -258,7 +258,7 @@ func TestWaitLimitAlsoBoundsTheReadingOfTheStage(t *testing.T) {
 		r.advance(1300*time.Millisecond, quorum.ChangeJoined)
 		begin := time.Now()
 		_, err := l.Acquire(t.Context(), "k", quorum.Wait(100*time.Millisecond))
-		if took := time.Since(begin); took > 500*time.Millisecond {
+		if took := time.Since(begin); took > 500*time.Millisecond || !errors.Is(err, quorum.ErrNoQuorum) {
 			t.Errorf("Acquire with a limit of 100ms returned after %v: %v", took, err)
 		}
 	})

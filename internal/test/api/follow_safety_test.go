@@ -46,6 +46,19 @@ func TestDuringChangeRejectsAnotherSetDuringAChange(t *testing.T) {
 	})
 }
 
+func TestReverseChangeIsRejectedWhileTheEndOfTheLastOneCannotBeRead(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		cutOff := rollout{b.view(), threeStores, otherStores}
+		cutOff.down(3, 4, 5)
+		l := cutOff.client()
+		must(t, l, "used")
+		rollout{b, threeStores, otherStores}.advance(0, quorum.ChangeDone)
+		if _, err := quorum.DuringChange(t.Context(), l, cutOff.lockerFor(threeStores)); !errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("DuringChange = %v, want ErrNoQuorum", err)
+		}
+	})
+}
+
 func TestClientThatMissedTheEndOfAChangeFollowsTheNextOne(t *testing.T) {
 	for name, next := range map[string]layout{"back": threeStores, "onward": thirdStores} {
 		t.Run(name, func(t *testing.T) {
