@@ -56,10 +56,11 @@ type ChangeStore struct {
 //	Change(ctx, from, to, ChangeOpened)  // they move to the new set
 //	Change(ctx, from, to, ChangeDone)
 //
-// ChangeOld abandons the change, which is possible until it begins to open the new set. It needs only
-// a quorum of the old set, so it also works if the new stores have failed or two conflicting
-// changes were started. No other Change may run at the same time. ChangeNone only queries the current
-// stage.
+// ChangeOld abandons the change, which is possible until it begins to open the new set. It needs a
+// quorum of the old set, and also works if two conflicting changes were started. If a quorum of the
+// new set has failed at ChangeJoined, it needs all old stores. No other Change may run at the same
+// time, and calls that repeat an abandoned change must not overlap. ChangeNone only queries the
+// current stage.
 //
 // Clients that follow the change (see [DuringChange]) keep their leases. They can catch up with a
 // call that goes directly to ChangeDone, but a pause of a few seconds after each stage spares them

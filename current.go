@@ -45,7 +45,7 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 			repeated = true // the stores may have returned to this set since they rejected op
 		default:
 			return withReasons(err, func(e *OpError) {
-				if len(e.Votes) > 0 && granted(e.Votes) < e.Need {
+				if len(e.Votes) > 0 && (e.Op != "check" || granted(e.Votes) < e.Need) { // Check also reports a single store
 					e.reasons = []error{ErrNoQuorum, errStageUnknown}
 				}
 			})

@@ -11,6 +11,11 @@ import (
 // without a vote. The lock must be held and still valid, and no round may be active.
 func (q *Quorum) Extend(now clock.Instant, ttl time.Duration) {
 	q.refusedCounter = 0
+	for i := range q.members { // votes from noteOvertaken get a common token as soon as they can be raised
+		if m := &q.members[i]; q.following && m.vote == granted && m.token > q.maxToken && !q.mayGrantLate(now) {
+			q.refusedCounter = max(q.refusedCounter, m.token)
+		}
+	}
 	q.round = round{n: q.round.n + 1, active: true, start: now, ttl: ttl}
 	for i := range q.members {
 		m := &q.members[i]
@@ -181,13 +186,13 @@ func (q *Quorum) raise(now clock.Instant) (waiting bool) {
 	return waiting
 }
 
-// noteOvertaken handles a rejected repair of a lease that cannot raise its votes. If the store has
+// noteOvertaken handles a rejected repair of a lease that must move but cannot raise its votes. If the store has
 // no holder, a later round repairs it with its counter as the token, after that round has ruled out a
 // later holder. Any holder that the store admits in between gets a higher token, so the store then
 // rejects the repair.
 func (q *Quorum) noteOvertaken(now clock.Instant, m *member, a Answer) {
 	free := a.Outcome == Contended && a.Left == 0 && a.Label == "" && !a.Forced
-	if m.overtaken = free && a.Token > q.maxToken && q.mayGrantLate(now) && !q.cfg.Nested && !q.cfg.Composite; m.overtaken {
+	if m.overtaken = free && a.Token > q.maxToken && q.mayGrantLate(now) && q.cfg.Bridge != nil; m.overtaken {
 		m.token, m.repairedRound = a.Token, q.round.n
 	}
 }

@@ -279,9 +279,10 @@ func (f *Refill) decide(now clock.Instant) {
 	case rule.Met(f.voting):
 	case !all:
 		return
-	case f.step == 0 && f.others != 0:
-		// No store has data for this set, and one is configured for another. The list of stores
-		// was extended without a membership change, and clients with the old list may hold locks.
+	case f.others != 0:
+		// A store serves another set, whose clients may hold locks. Either the list of stores was
+		// extended without a membership change, or a change has retired this set. The store that lost
+		// its data must not complete a quorum for it.
 		f.pause(now, refillPause)
 		return
 	case rule.Met(f.voting|silent) && !f.waitedEnough(now):

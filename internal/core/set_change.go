@@ -104,18 +104,17 @@ type SetChange struct {
 	updated  Set  // stores that executed an update in this round, even if a concurrent run was first
 	moved    bool // a store applied an update in this round
 
-	sets         [MaxMembers]Sets        // responses to the last survey
-	stages       [MaxMembers]ChangeStage // the stages that those responses imply
-	silent       Set                     // stores that did not respond to the survey or that serve a foreign set
-	retired      Set                     // see Member
-	hung         Set                     // stores whose last call timed out; surveys do not wait for them
-	failing      Set                     // stores whose last update failed
-	stuck        Set                     // stores whose last two updates failed; they count as unresponsive
-	reachable    Set                     // stores that responded to the last finished survey
-	stage        ChangeStage
-	joinedAt     clock.Instant // when a quorum of both sets was first seen at ChangeJoined
-	joinedStores Set           // the stores that were seen then
-	joined       bool          // joinedAt is set
+	sets      [MaxMembers]Sets        // responses to the last survey
+	stages    [MaxMembers]ChangeStage // the stages that those responses imply
+	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
+	retired   Set                     // see Member
+	hung      Set                     // stores whose last call timed out; surveys do not wait for them
+	failing   Set                     // stores whose last update failed
+	stuck     Set                     // stores whose last two updates failed; they count as unresponsive
+	reachable Set                     // stores that responded to the last finished survey
+	stage     ChangeStage
+	joined    Set                       // stores that have left the old set, as last seen
+	joinedAt  [MaxMembers]clock.Instant // since when each of them has been seen that way
 
 	highest         int64 // highest step that an old store reported
 	ceiling         int64 // above the tokens of every store that was read
@@ -183,10 +182,30 @@ func (c *SetChange) Behind() Set {
 // Left returns how long leases of the old set may still last, or 0 if the change does not wait
 // for them.
 func (c *SetChange) Left(now clock.Instant) time.Duration {
-	if !c.joined || c.mayOpen || c.task == taskDone {
+	until := c.oldLeasesEnd()
+	if until == Never || c.mayOpen || c.task == taskDone {
 		return 0
 	}
-	return max(c.joinedAt.Add(c.cfg.Request.MaxTTL).Sub(now), 0)
+	return max(until.Sub(now), 0)
+}
+
+// oldLeasesEnd returns when an old quorum will have rejected the old set for MaxTTL, or Never. Only
+// stores that responded to the last survey count: data loss or a delayed request can make a store
+// serve the old set again.
+func (c *SetChange) oldLeasesEnd() clock.Instant {
+	end, stores := Never, c.joined&c.reachable
+	for i := range c.cfg.Old.N() {
+		var earlier Set
+		for j := range c.cfg.Old.N() {
+			if stores.Has(j) && c.joinedAt[j] <= c.joinedAt[i] {
+				earlier = earlier.With(j)
+			}
+		}
+		if stores.Has(i) && c.cfg.Old.Met(earlier) {
+			end = min(end, c.joinedAt[i].Add(c.cfg.Request.MaxTTL))
+		}
+	}
+	return end
 }
 
 // Calls returns and clears the calls to send now.
@@ -412,7 +431,7 @@ func (c *SetChange) plan(now clock.Instant) {
 	}
 	switch {
 	case c.oldServed():
-		c.mayOpen, c.joined, c.copied, c.recorded, c.raised = false, false, false, false, 0
+		c.mayOpen, c.recorded, c.joined = false, false, 0
 	case c.opened():
 		c.mayOpen = true
 	case c.mayOpen:
@@ -486,14 +505,14 @@ func (c *SetChange) updateStage(now clock.Instant) {
 			c.stage = s
 		}
 	}
-	// A store that has lost its data can be bound to the old set again, and complete an old quorum.
-	if r := c.reading(); c.joined && c.cfg.Old.Met(r.old|c.all()&^c.joinedStores) {
-		c.joined = false
-	}
 	// Stores that serve the new set too early do not count as joined.
-	if stores := c.between(ChangeJoined, ChangeOpened); !c.joined && c.cfg.metByBoth(stores) {
-		c.joined, c.joinedAt, c.joinedStores = true, now, stores
+	joined := c.between(ChangeJoined, ChangeOpened)
+	for i := range c.cfg.Old.N() {
+		if joined.Has(i) && !c.joined.Has(i) {
+			c.joinedAt[i] = now
+		}
 	}
+	c.joined, c.reachable = joined|c.joined&c.silent, c.Responsive()
 }
 
 // advance moves every store that has not reached the given stage. If all have, and it is the last
@@ -547,13 +566,17 @@ func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bo
 func (c *SetChange) prepare(now clock.Instant) {
 	early := c.between(ChangeDone, ChangeDone) != 0
 	lagging := c.between(ChangeNone, ChangeJoining) != 0
-	until := c.joinedAt.Add(c.cfg.Request.MaxTTL)
+	until := c.oldLeasesEnd()
+	waits := now < until && !c.cfg.Bugs.has(BugChangeNoWait)
+	if waits {
+		c.raised, c.copied = 0, false // clients of the old set may since have issued tokens and written values
+	}
 	switch {
 	case early || lagging: // stores that returned or lost their data
 		c.advance(now, ChangeJoined)
-	case !c.joined:
+	case until == Never || !c.cfg.New.Met(c.joined&c.reachable):
 		c.pause(now, changePause)
-	case now < until && !c.cfg.Bugs.has(BugChangeNoWait):
+	case waits:
 		c.pause(now, until.Sub(now))
 	case c.cfg.New.Met(c.raised) && c.cfg.Work && !c.copied:
 		c.startWork(now, WorkCopy, c.cfg.NewStores)

@@ -15,6 +15,9 @@ import (
 // a store serves the new set and no quorum serves the old one, the change cannot be abandoned. The
 // same holds if the stores that have not committed to the change are too few for an old quorum.
 //
+// Data loss can erase a commit. If the new set cannot be seen, every old store must therefore
+// respond, and none may have committed.
+//
 // The old set is restored before the joint one is withdrawn, so that clients always have a set to
 // use, even if the abandon is interrupted.
 func (c *SetChange) abandon(now clock.Instant) {
@@ -35,13 +38,14 @@ func (c *SetChange) abandon(now clock.Instant) {
 	}
 	r := c.reading()
 	restored, joined, empty := c.cfg.Old.Met(r.old), c.serving(c.serves(ChangeJoined)), r.empty&c.cfg.OldStores
-	mayBeOpen := c.serving(committed(c.cfg.Joint)) != 0 && !c.cfg.Old.Met(r.old|joined)
+	anyCommitted := c.serving(committed(c.cfg.Joint)) != 0
 	switch {
 	case c.between(ChangeOpened, ChangeDone) != 0 && !c.oldServed(), !c.cfg.Old.Met(c.all() &^ foreign):
 		c.finish(true)
-	case mayBeOpen && !c.cfg.Old.Met(r.old|joined|c.silent):
+	case anyCommitted && !c.cfg.Old.Met(r.old|joined|c.silent):
 		c.finish(true)
-	case mayBeOpen:
+	case !restored && c.cfg.New.Met(c.silent) && (anyCommitted || c.silent&c.cfg.OldStores != 0),
+		anyCommitted && !c.cfg.Old.Met(r.old|joined):
 		c.pause(now, changePause)
 	case !restored && joined != 0:
 		// The added stores come first, so that an earlier release, which opens the new set without

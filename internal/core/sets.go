@@ -65,6 +65,11 @@ func committed(joint uint64) Sets { return SetsOf(joint, joint^0x555555555555555
 // differs from that of a completed change, because the same change may be started again.
 func Abandoned(joint uint64) uint64 { return ^joint }
 
+// Readmitting returns the fingerprint that a store serves on its way from a retired set to set. The
+// store may have lost its data and been recovered by an outdated client, with another MaxTTL and
+// without a quorum. It is therefore quarantined again while it rejects all clients.
+func Readmitting(set uint64) uint64 { return set ^ 0x3333333333333333 }
+
 // Member is a store's response to a query for the sets that it serves.
 type Member struct {
 	Answered bool
@@ -78,7 +83,7 @@ type Member struct {
 // members are zero. before and now are two readings, the second started after the first finished.
 // met is the rule of the set whose fingerprint is set. from is the old set's fingerprint for a
 // joint client, and 0 otherwise. obsolete holds those of the [Strays] that serve a set which the
-// others record as retired.
+// others record as retired. They move to [Readmitting].
 //
 // The updates are safe because a quorum serves the client's set. A joint client makes a store that
 // served the old set serve both, as the change would have. After a change, a store switches from
@@ -104,10 +109,10 @@ func CatchUp(met func(Set) bool, set, from uint64, before, now []Member, obsolet
 	}
 	for i, m := range now {
 		switch joins := from != 0 && (m.Serves == SetsOf(from) || m.Serves == incomplete(from)); {
+		case late.Has(i) && obsolete.Has(i):
+			orders[i] = ServeOrder{m.Serves, SetsOf(Readmitting(set))}
 		case late.Has(i) && met(incompletes):
 			orders[i] = ServeOrder{m.Serves, incomplete(set)}
-		case late.Has(i) && obsolete.Has(i):
-			orders[i] = ServeOrder{m.Serves, SetsOf(set)}
 		case late.Has(i) && joins && met(present):
 			orders[i] = ServeOrder{m.Serves, SetsOf(from, set)}
 		case incompletes.Has(i) && present == Full(len(now)):

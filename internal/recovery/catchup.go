@@ -76,11 +76,31 @@ func (s *CatchUp) Run(ctx context.Context) {
 		if len(lagging) == 0 || ctx.Err() != nil {
 			return
 		}
-		fanout.All(ctx, c.Request.Limit, lagging, func(ctx context.Context, m Store) (struct{}, error) {
-			return struct{}{}, m.Serve(ctx, c.Request, todo[m.Name()]) // the next read reveals a failure
+		fanout.All(ctx, updateRequests*c.Request.Limit, lagging, func(ctx context.Context, m Store) (struct{}, error) {
+			return struct{}{}, c.update(ctx, m, todo[m.Name()]) // the next read reveals a failure
 		})
 		before = now
 	}
+}
+
+// updateRequests is the largest number of requests that update sends.
+const updateRequests = 4
+
+// update executes an order of [core.CatchUp], and completes the readmission of a store.
+func (c *Client) update(ctx context.Context, s Store, order *core.ServeOrder) error {
+	r := c.Request
+	r.Set = core.Readmitting(r.Set)
+	if err := s.Serve(ctx, c.Request, order); err != nil || !order.To.Has(r.Set) {
+		return err
+	}
+	a, err := s.ReadStep(ctx, r)
+	if err == nil {
+		err = s.Raise(ctx, r, core.RaiseOrder{Quarantine: a.Step.Quarantine, Forgotten: true})
+	}
+	if err != nil {
+		return err
+	}
+	return s.Serve(ctx, c.Request, &core.ServeOrder{From: order.To, To: core.SetsOf(c.Request.Set)})
 }
 
 // obsolete returns the strays that serve a retired set. A store of an unrelated deployment is never
@@ -96,7 +116,7 @@ func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays co
 		return false
 	}
 	for i, m := range members {
-		if strays.Has(i) && slices.ContainsFunc(m.Serves.Of[:m.Serves.N], retired) {
+		if strays.Has(i) && (m.Serves.Has(core.Readmitting(own)) || slices.ContainsFunc(m.Serves.Of[:m.Serves.N], retired)) {
 			stores = stores.With(i)
 		}
 	}

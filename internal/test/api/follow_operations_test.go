@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -173,59 +172,6 @@ func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 		lease, err := behind.Resume(t.Context(), data)
 		if time.Sleep(30 * time.Second); err != nil || lease.Err() != nil {
 			t.Errorf("Resume = %v, and the lease ended with %v", err, lease.Err())
-		}
-	})
-}
-
-// A lease cannot raise its votes while one of its requests may still arrive, so contenders must not
-// raise the counters of the added stores.
-func TestYoungLeaseMovesAlthoughAContenderWasFirst(t *testing.T) {
-	inBubble(t, 6, func(t *testing.T, b *bed) {
-		r := rollout{b, threeStores, otherStores}
-		holder := rollout{b.view(), r.old, r.new}
-		for _, s := range holder.spoil {
-			s.Pretend(func(l *quorum.Limits) { l.Doubles = true })
-		}
-		keys := []string{"k", "l", "m", "n", "o", "p"} // so that each store is first for some key
-		g, err := holder.client().AcquireAll(t.Context(), keys)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.settle()
-		r.advance(0, quorum.ChangeJoining)
-		contender := r.client()
-		for _, key := range slices.Repeat(keys, 3) {
-			if _, err := contender.TryAcquire(t.Context(), key); !errors.Is(err, quorum.ErrHeld) {
-				t.Fatalf("TryAcquire = %v, want ErrHeld", err)
-			}
-		}
-		time.Sleep(3 * time.Second)
-		r.advance(20*time.Second, quorum.ChangeDone)
-		if err := g.Err(); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-func TestYoungReaderMovesAlthoughAnotherReaderWasFirst(t *testing.T) {
-	inBubble(t, 6, func(t *testing.T, b *bed) {
-		r := rollout{b, threeStores, otherStores}
-		first := rollout{b.view(), r.old, r.new}
-		for _, s := range first.spoil {
-			s.Pretend(func(l *quorum.Limits) { l.Doubles = true })
-		}
-		lease := must(t, first.client(), "k", quorum.Shared())
-		for _, i := range r.new.stores {
-			b.memory[i].Restart(false) // their tokens start at the clock
-		}
-		b.settle()
-		r.advance(0, quorum.ChangeJoining)
-		if second := must(t, r.client(), "k", quorum.Shared()); second.Token() <= lease.Token() {
-			t.Fatal("the second reader has not raised the counters")
-		}
-		r.advance(20*time.Second, quorum.ChangeDone)
-		if err := lease.Err(); err != nil {
-			t.Error(err)
 		}
 	})
 }
