@@ -97,7 +97,12 @@ var (
 	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
 		"A store that has missed a stage counts as unavailable until it is up to date.")
 	excuseStageLost = permit("lost stage", "docs/operations.md",
-		"If too few stores keep their data during a change to form a quorum, the stage may be lost, and clients can receive ErrMismatch until you run the command again.")
+		"If too few stores keep their data during a change to form a quorum, the stage may be lost, "+
+			"and clients can receive ErrMismatch until you run the command again.")
+	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
+		"If you add such a store again within one TTL, those votes can block the key until they expire.")
+	excuseCheckInChange = permit("Check between two stages", "operator.go",
+		"ErrMismatch if a store is configured for different members, strategy or MaxTTL")
 	excuseResumeAfterMove = permit("Resume after joined", "docs/operations.md",
 		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
 	excuseAbandonTooLate = permit("late abandonment", "docs/operations.md",

@@ -30,8 +30,13 @@ func (s *simulation) operate(ctx context.Context, r *random) {
 
 // restoreStage repeats the last command of a change if the stores may have lost its result.
 func (s *simulation) restoreStage(ctx context.Context, r *random, c *change) {
-	if c != nil && s.timeline.affected(nil, span{never, never}, stageLost) != 0 {
+	permanent := span{never, never}
+	switch {
+	case c == nil || s.timeline.affected(nil, permanent, stageLost) == 0:
+	case c.from.hasQuorumWithout(s.timeline.affected(nil, permanent, unreachable)):
 		s.conclude(ctx, r, c, false)
+	default: // the command needs the retired stores, so the clients must recover by themselves
+		s.timeline.end(s.now()+noticeLimit, func(f *fault) bool { return f.effect == stageLost })
 	}
 }
 
@@ -78,10 +83,10 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 	}
 	if len(later) > 0 || !s.on[changeRetire] { // stores that missed a change must be updated before the next one
 		s.conclude(ctx, r, c, true)
+		s.timeline.end(s.now(), func(f *fault) bool { return f.effect == behind })
 	}
 	s.deployment.locked(func() { s.deployment.current = c.result() })
 	s.timeline.useOnly(c.result(), s.now())
-	s.timeline.end(s.now(), func(f *fault) bool { return f.effect == behind })
 	s.retire(r, c, later)
 	everyone.Wait()
 	s.deployment.locked(func() { s.deployment.change = nil })
@@ -235,7 +240,8 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 	return true
 }
 
-func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, limit time.Duration) (_ *quorum.ChangeReport, tooLate bool) {
+func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stage quorum.ChangeStage,
+	limit time.Duration) (_ *quorum.ChangeReport, tooLate bool) {
 	if p.clock.awaitResume(); stage > quorum.ChangeJoining {
 		s.enforce(c)
 	}

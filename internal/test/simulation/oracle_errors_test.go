@@ -107,7 +107,7 @@ func (op *operation) explainNotRemembered(err error) *excuse {
 	s, window := op.client.sim, op.window()
 	var overtaken bool
 	s.history.locked(func() {
-		overtaken = s.history.anyCall(window, func(o *call) bool { return o != op.call && o.key == jobKey })
+		overtaken = s.history.anyCall(s.from(op.call.from), func(o *call) bool { return o != op.call && o.key == jobKey })
 	})
 	switch retries := 2*s.timeline.lowestMaxTTL(window) + releaseLimit; {
 	case errors.Is(err, quorum.ErrLost) && overtaken:
@@ -145,6 +145,8 @@ func (op *operation) explainMismatch() *excuse {
 		return excuseStageLost
 	case op.name == "Resume": // the lease may already be on the joint set
 		return excuseUnconfigured.when(!s.deployment.isConfigured(op.client))
+	case op.name == "Check" && s.timeline.changing(window):
+		return excuseCheckInChange
 	case op.name == "Check":
 		return excuseStoreMissedChange.when(s.timeline.changing(s.from(0)) && s.timeline.disturbed(s.from(0)))
 	}
@@ -178,6 +180,8 @@ func (op *operation) explainHeld() (e *excuse) {
 			e = excuseStrayVotes
 		case s.timeline.disturbed(s.withStrayVotes(window)) && slices.Contains([]feature{workSlots, workElect, workOnce, workAll}, k.workload):
 			e = excuseStrayVotes // of its own earlier acquisitions, which are separate owners
+		case s.timeline.readded(window.since(2 * s.longestMaxTTL())):
+			e = excuseRemovedStore
 		}
 	})
 	return e
@@ -306,7 +310,8 @@ func (s *simulation) judgeConfiguration(c *client, action string, begin time.Dur
 }
 
 // judgeChange judges the result and the duration of an operator's command.
-func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, begin time.Duration, report *quorum.ChangeReport, err error) {
+func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, begin time.Duration,
+	report *quorum.ChangeReport, err error) {
 	disturbed := s.timeline.disturbed(s.from(begin).since(p.lateLimit))
 	switch {
 	case errors.Is(err, quorum.ErrMismatch):

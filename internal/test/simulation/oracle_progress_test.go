@@ -64,6 +64,9 @@ func (s *simulation) judgeStall(class string, p *process, since time.Duration, f
 			e = excuseStrayVotes.when(since > stray.from)
 		}
 	}
+	if leftover := recent.since(s.longestMaxTTL()); e == nil && since > leftover.from {
+		e = excuseRemovedStore.when(s.timeline.readded(leftover.since(s.longestMaxTTL())))
+	}
 	s.require(class, e, format, args...)
 }
 

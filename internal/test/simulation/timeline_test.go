@@ -27,7 +27,7 @@ const (
 	unconfigured                    // the process lacks the set that the stores require
 	strayVotes                      // votes may remain that nobody releases
 	crashed                         // the process is dead, which matters only to its own calls
-	stageLost                       // too few stores know the stage of a change
+	stageLost                       // data loss may have erased the stage of a change
 	behind                          // the store has missed a stage
 
 	unavailable = unreachable | paused | recovering | unconfigured | crashed | stageLost
@@ -143,6 +143,16 @@ func (t *timeline) anySet(s span, match func(storeSet) bool) bool {
 func (t *timeline) changing(s span) bool {
 	sets := 0
 	return t.anySet(s, func(storeSet) bool { sets++; return sets > 1 })
+}
+
+// readded reports whether a store was added to a set in s after it had been removed in s.
+func (t *timeline) readded(s span) bool {
+	var last, removed storeMask
+	return t.anySet(s, func(set storeSet) bool {
+		found := set.stores&removed != 0
+		last, removed = set.stores, removed|last&^set.stores
+		return found
+	})
 }
 
 // lowestMaxTTL returns the longest TTL that all sets in s allow.
