@@ -56,7 +56,11 @@ func (op *operation) explain(err error) (kind string, _ *excuse) {
 	case is(quorum.ErrInvalidTTL), is(quorum.ErrInvalidOption):
 		return "invalid", op.explainInvalidTTL()
 	case is(quorum.ErrNoQuorum):
-		return "ErrNoQuorum", s.explainOutage(p, window, excuseOutage)
+		e := s.explainOutage(p, window, excuseOutage)
+		if e == nil {
+			e = op.explainOvertakenAttempt()
+		}
+		return "ErrNoQuorum", e
 	case is(quorum.ErrExpired):
 		return "ErrExpired", s.explainOutage(p, window, excuseSlowAcquisition)
 	case is(quorum.ErrHeld):
@@ -81,6 +85,17 @@ func (s *simulation) explainOutage(p *process, window span, general *excuse) *ex
 		return excusePause
 	}
 	return general
+}
+
+// explainOvertakenAttempt returns an excuse if Force may have removed the votes of an acquisition
+// before their token was confirmed.
+func (op *operation) explainOvertakenAttempt() (e *excuse) {
+	s, k := op.client.sim, op.call
+	s.history.locked(func() {
+		forced := s.history.anyCall(s.from(op.begin), func(o *call) bool { return o != k && o.workload == workForce && o.key == k.key })
+		e = excuseForce.when(forced && !k.acquired)
+	})
+	return e
 }
 
 // explainLost covers an error that reports a lost lease. judgeEnd judges the leases that the
