@@ -97,6 +97,9 @@ func (f *Refill) Alone() bool { return f.alone }
 // complete a quorum.
 func (f *Refill) Stuck() bool { return f.stuck }
 
+// Mismatched reports whether the store remains in quarantine because another store serves a different set.
+func (f *Refill) Mismatched() bool { return f.stage == RefillResting && f.others != 0 && !f.early }
+
 // Quarantined reports whether the store was found to be in quarantine.
 func (f *Refill) Quarantined() bool { return f.quarantined }
 

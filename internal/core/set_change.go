@@ -450,6 +450,8 @@ func (c *SetChange) plan(now clock.Instant) {
 		c.advance(now, ChangeJoined)
 	case !c.mayOpen:
 		c.prepare(now)
+	case c.cfg.Work && c.between(ChangeOld, ChangeOld)&c.cfg.NewStores != 0:
+		c.startWork(now, WorkReadmit, c.between(ChangeOld, ChangeOld)&c.cfg.NewStores)
 	case c.cfg.Work && c.stage >= ChangeOpened && !c.recorded:
 		c.startWork(now, WorkRecord, c.cfg.NewStores&c.reading().new)
 	case c.stage < ChangeOpened || until <= ChangeOpened && c.stage == ChangeOpened:

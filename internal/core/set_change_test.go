@@ -346,6 +346,9 @@ func (sim *changeSim) catchUp(set uint64) {
 	}
 	if before := sim.read[set]; before != nil {
 		for n, o := range core.CatchUp(met, set, map[uint64]uint64{joint: from}[set], before, now, 0) {
+			if o.To.Has(core.Readmitting(set)) {
+				o.To = core.SetsOf(set) // safe without a quarantine, because all sets have the same MaxTTL
+			}
 			if o.To.N > 0 {
 				sim.caughtUp++
 				sim.send(stores[n], core.Request{Verb: core.Serve, MaxTTL: changeTTL, Serve: &o})

@@ -14,6 +14,9 @@ const (
 	// WorkCopy copies the values to the new set. Clients of the old set can no longer write, and
 	// clients of the new set cannot read yet.
 	WorkCopy
+	// WorkReadmit moves stores from the old set to the joint one after the new set has been opened,
+	// and quarantines them; see [Readmitting].
+	WorkReadmit
 	// WorkRecord records which sets the change has retired; see [Member].
 	WorkRecord
 )
@@ -39,6 +42,8 @@ func (c *SetChange) WorkDone(now clock.Instant, succeeded Set) {
 		c.initTried, c.initialized = c.initTried|c.asked, c.initialized|succeeded
 	case WorkCopy:
 		c.copied = succeeded != 0
+	case WorkReadmit:
+		c.stuck |= c.asked &^ succeeded
 	case WorkRecord:
 		c.recorded = true
 	}

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 )
 
 // Sets holds the fingerprints of the sets that a store serves: none before its first request,
@@ -83,13 +84,13 @@ type Member struct {
 // members are zero. before and now are two readings, the second started after the first finished.
 // met is the rule of the set whose fingerprint is set. from is the old set's fingerprint for a
 // joint client, and 0 otherwise. obsolete holds those of the [Strays] that serve a set which the
-// others record as retired. They move to [Readmitting].
+// others record as retired.
 //
 // The updates are safe because a quorum serves the client's set. A joint client makes a store that
-// served the old set serve both, as the change would have. After a change, a store switches from
-// an older set, whose clients have had no quorum since the new set was opened. The set's tokens
-// are known to a quorum without this store, and therefore to a member of every quorum that
-// includes it.
+// served the old set serve both, as the change would have, unless the new set may be open. After a
+// change, a store switches from an older set, whose clients have had no quorum since the new set was
+// opened. It does so by way of [Readmitting]. The set's tokens are known to a quorum without this
+// store, and therefore to a member of every quorum that includes it.
 //
 // With a single reading, the store could be ahead rather than behind: it could have been read
 // last, after the next change had moved all stores. That change moves a quorum before any store
@@ -107,13 +108,12 @@ func CatchUp(met func(Set) bool, set, from uint64, before, now []Member, obsolet
 			incompletes = incompletes.With(i)
 		}
 	}
+	opened := slices.ContainsFunc(now, func(m Member) bool { return m.Serves.N == 2 && m.Serves.Has(set) && !m.Serves.Has(from) })
 	for i, m := range now {
 		switch joins := from != 0 && (m.Serves == SetsOf(from) || m.Serves == incomplete(from)); {
-		case late.Has(i) && obsolete.Has(i):
+		case late.Has(i) && (obsolete.Has(i) || met(incompletes)):
 			orders[i] = ServeOrder{m.Serves, SetsOf(Readmitting(set))}
-		case late.Has(i) && met(incompletes):
-			orders[i] = ServeOrder{m.Serves, incomplete(set)}
-		case late.Has(i) && joins && met(present):
+		case late.Has(i) && joins && met(present) && !opened:
 			orders[i] = ServeOrder{m.Serves, SetsOf(from, set)}
 		case incompletes.Has(i) && present == Full(len(now)):
 			orders[i] = ServeOrder{m.Serves, SetsOf(set)} // all members have caught up

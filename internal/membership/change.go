@@ -136,7 +136,7 @@ func (c *change) Observed() bool { return false }
 func (c *change) Settled(now clock.Instant) func() {
 	if kind, stores := c.machine.Work(); kind != core.WorkNone && !c.working {
 		c.working = true
-		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive()}
+		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive(), members: c.machine.Members()}
 	}
 	stage, left := c.machine.Stage(), c.machine.Left(now)
 	progressed := c.OnProgress != nil && (stage != c.reportedStage || left > 0 && !c.reportedWaiting)

@@ -16,8 +16,9 @@ import (
 // work is one piece of [core.ChangeWork].
 type work struct {
 	kind       core.ChangeWork
-	stores     core.Set // the stores that it concerns
-	responsive core.Set // the stores that it may wait for
+	stores     core.Set      // the stores that it concerns
+	responsive core.Set      // the stores that it may wait for
+	members    []core.Member // from the last survey
 }
 
 // perform does the work and returns the stores for which it succeeded. An error means that the
@@ -31,6 +32,8 @@ func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
 			return 0, fmt.Errorf("the new set was not opened because copying the lock values failed (repeat this step): %w", err)
 		}
 		return w.stores, nil
+	case core.WorkReadmit:
+		return c.readmit(ctx, w), nil
 	}
 	c.record(ctx, w)
 	return w.stores, nil
@@ -58,6 +61,16 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 	defer worker.Close(ctx)
 	_ = worker.Restore(ctx) // locks do not depend on it, and clients resume it
 	return voting
+}
+
+// readmit makes stores serve the joint set after a new quarantine, and returns those that do.
+func (c *change) readmit(ctx context.Context, w work) (readmitted core.Set) {
+	for i, s := range c.Recovery.Stores {
+		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.members[i].Serves) == nil {
+			readmitted = readmitted.With(i)
+		}
+	}
+	return readmitted
 }
 
 // recordAttempts is how often a record is sent to a store.

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -76,31 +77,39 @@ func (s *CatchUp) Run(ctx context.Context) {
 		if len(lagging) == 0 || ctx.Err() != nil {
 			return
 		}
-		fanout.All(ctx, updateRequests*c.Request.Limit, lagging, func(ctx context.Context, m Store) (struct{}, error) {
-			return struct{}{}, c.update(ctx, m, todo[m.Name()]) // the next read reveals a failure
+		fanout.All(ctx, readmitRequests*c.Request.Limit, lagging, func(ctx context.Context, m Store) (struct{}, error) {
+			order := todo[m.Name()] // the next read reveals a failure
+			if order.To.Has(core.Readmitting(c.Request.Set)) {
+				return struct{}{}, c.Readmit(ctx, m, order.From)
+			}
+			return struct{}{}, m.Serve(ctx, c.Request, order)
 		})
 		before = now
 	}
 }
 
-// updateRequests is the largest number of requests that update sends.
-const updateRequests = 4
+// readmitRequests is the number of requests that Readmit sends.
+const readmitRequests = 4
 
-// update executes an order of [core.CatchUp], and completes the readmission of a store.
-func (c *Client) update(ctx context.Context, s Store, order *core.ServeOrder) error {
+// Readmit quarantines a store that serves outdated sets, and makes it serve the client's set; see
+// [core.Readmitting].
+func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Sets) error {
 	r := c.Request
 	r.Set = core.Readmitting(r.Set)
-	if err := s.Serve(ctx, c.Request, order); err != nil || !order.To.Has(r.Set) {
-		return err
-	}
-	a, err := s.ReadStep(ctx, r)
-	if err == nil {
-		err = s.Raise(ctx, r, core.RaiseOrder{Quarantine: a.Step.Quarantine, Forgotten: true})
-	}
-	if err != nil {
-		return err
-	}
-	return s.Serve(ctx, c.Request, &core.ServeOrder{From: order.To, To: core.SetsOf(c.Request.Set)})
+	between := core.SetsOf(r.Set, rand.Uint64()) // a delayed request of another readmission does not match
+	_, err := fanout.One(ctx, readmitRequests*r.Limit, s, func(ctx context.Context) (a core.Answer, err error) {
+		if err = s.Serve(ctx, r, &core.ServeOrder{From: outdated, To: between}); err == nil {
+			a, err = s.ReadStep(ctx, r)
+		}
+		if err == nil {
+			err = s.Raise(ctx, r, core.RaiseOrder{Quarantine: a.Step.Quarantine, Forgotten: true})
+		}
+		if err == nil {
+			err = s.Serve(ctx, r, &core.ServeOrder{From: between, To: core.SetsOf(c.Request.Set)})
+		}
+		return a, err
+	})
+	return err
 }
 
 // obsolete returns the strays that serve a retired set. A store of an unrelated deployment is never
@@ -108,8 +117,9 @@ func (c *Client) update(ctx context.Context, s Store, order *core.ServeOrder) er
 func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays core.Set) (stores core.Set) {
 	own := s.Client.Request.Set
 	retired := func(set uint64) bool {
+		keys := []uint64{set, core.Abandoned(set), core.Readmitting(set)} // Readmitting is its own inverse
 		for leaf, m := range members {
-			if m.Serves.Has(own) && (s.IsRetired(ctx, leaf, set) || s.IsRetired(ctx, leaf, core.Abandoned(set))) {
+			if m.Serves.Has(own) && slices.ContainsFunc(keys, func(key uint64) bool { return s.IsRetired(ctx, leaf, key) }) {
 				return true
 			}
 		}

@@ -170,12 +170,15 @@ func (r *refill) Settled(now clock.Instant) func() {
 		quarantined, alone := r.quarantined, r.machine.Alone()
 		return func() { q.finish(r, name, quarantined, alone) }
 	case stage == core.RefillResting && r.machine.Quarantined():
-		if r.quarantined && (!r.machine.Stuck() || now.Sub(r.reportedAt) < repeatStuckReport) {
+		if r.quarantined && (!r.machine.Stuck() && !r.machine.Mismatched() || now.Sub(r.reportedAt) < repeatStuckReport) {
 			return nil
 		}
 		r.quarantined, r.reportedAt = true, now
 		e := Notice{Kind: Quarantined, Store: name, Left: r.machine.Left(now)}
-		if r.machine.Stuck() {
+		if r.machine.Mismatched() {
+			e.Err = fmt.Errorf("store %q stays in quarantine because another store is configured for a different set; "+
+				"check this client's configuration, complete any membership change, or erase the other store", name)
+		} else if r.machine.Stuck() {
 			e.Err = fmt.Errorf("store %q stays in quarantine for up to %s in total because an unresponsive store may have issued higher fencing tokens; "+
 				"restore the unresponsive store", name, display.Remaining(q.client.Request.MaxTTL))
 		}
