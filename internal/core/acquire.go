@@ -208,6 +208,9 @@ func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Answer) {
 		m.vote, m.token, m.overtaken = granted, a.Token, false // joins the lease; the next extension raises its token
 		if c.kind == Repair {
 			m.extendedRound = c.round
+			if q.round.active && !q.round.won && c.round != q.round.n {
+				m.want = wantExtend // the repair predates the round, so it does not count in it (I4)
+			}
 		}
 		return
 	}

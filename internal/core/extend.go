@@ -118,6 +118,9 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		waiting = q.raise(now) || waiting
 		waiting = q.repair(now, true) || waiting // repeated, because any response may reveal a missing vote
 	}
+	if !q.round.won { // a repair that was sent before the round may still provide a vote to extend
+		waiting = waiting || q.membersWhere(func(m *member) bool { return m.repairing(m.call.round) && m.call.attempt == q.attempt }) != 0
+	}
 	if !waiting || q.roundRejected() {
 		q.round.active = false
 	}
