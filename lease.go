@@ -439,6 +439,9 @@ func (l *Lease) Mode() Mode {
 // returns [ErrNoQuorum], and l stays held unless it has too few votes left, in which case its
 // context is canceled. If ctx is canceled, an unfinished promotion is rolled back. Promote waits
 // for any renewal in progress.
+//
+// If another reader arrives during the promotion, l loses the votes that were already upgraded, and
+// ends with a [*LostError] if the rest are not a quorum.
 func (l *Lease) Promote(ctx context.Context) (*Lease, error) {
 	if l.isZero() {
 		return nil, l.opError("promote", errNoLease)

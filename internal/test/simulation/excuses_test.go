@@ -56,6 +56,8 @@ var (
 		"ErrHeld means that another owner holds the lock.")
 	excuseSlotCount = permit("different slot count", "docs/primitives.md",
 		"While any client holds or waits for a slot, a client that uses a different n receives ErrMismatch, and the other clients continue.")
+	excuseReaderInPromotion = permit("reader during a promotion", "lease.go",
+		"If another reader arrives during the promotion, l loses the votes that were already upgraded, and ends with a LostError if the rest are not a quorum.")
 	excuseStoresDisagree = permit("no agreement on a leader", "elect.go",
 		"ErrNoQuorum if too few stores responded or they disagree, as during a handover")
 	excuseOvertaken = permit("overtaken write", "docs/primitives.md",
@@ -76,6 +78,9 @@ var (
 		"After holding the lock for 200 ms, the client also requests the votes of the remaining stores, so that the lease can survive a store failure.")
 	excuseYoungNestedLease = permit("young lease on a nested set", "docs/design.md",
 		"If a member is itself a set, its remaining stores receive their votes only at the first renewal.")
+	excuseOccupiedStore = permit("occupied store", "docs/design.md",
+		"A store that rejected the acquisition is asked again at each renewal, but a competing attempt can occupy it at that moment, "+
+			"and until the lease has that vote it tolerates one store failure fewer.")
 	excuseDemotion = permit("unconfirmed demotion", "lease.go",
 		"the lease ends with a LostError if too few stores confirm the demotion")
 	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
@@ -99,6 +104,11 @@ var (
 	excuseStageLost = permit("lost stage", "docs/operations.md",
 		"If too few stores keep their data during a change to form a quorum, the stage may be lost, "+
 			"and clients can receive ErrMismatch until you run the command again.")
+	excuseBetweenStages = permit("recovery between two stages", "docs/operations.md",
+		"While a store is recovering from data loss, operations can fail with ErrNoQuorum in the moment when only some of the other stores have entered a stage.")
+	excuseInterruptedRaise = permit("interrupted raise", "docs/operations.md",
+		"If the command is paused or loses its connection while it raises a store's fencing tokens, "+
+			"that store does not serve lock values until they have been restored, although it has lost no data.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
 		"If you add such a store again within one TTL, those votes can block the key until they expire.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",

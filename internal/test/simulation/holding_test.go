@@ -25,6 +25,7 @@ type holding struct {
 	extendedUntil time.Duration // with NoRenew: when it may expire
 	heartbeatDue  time.Duration
 	demoting      bool
+	promotion     span // of the latest call of Promote
 }
 
 // validity returns for how long the lease is still valid in true time, even if its process is paused.
@@ -48,7 +49,7 @@ func (k *call) newHolding(c *client, lease *quorum.Lease) *holding {
 	s := c.sim
 	c.clock.awaitResume()
 	ttl := lease.Remaining()
-	h := &holding{Lease: lease, call: k, client: c, since: s.now(), ttl: ttl, longestTTL: ttl}
+	h := &holding{Lease: lease, call: k, client: c, since: s.now(), ttl: ttl, longestTTL: ttl, promotion: span{never, never}}
 	s.history.locked(func() {
 		h.requested, h.guaranteed, h.extendedUntil, h.heartbeatDue = k.from, h.since+ttl, h.since+ttl, h.since+min(ttl, heartbeatInterval)
 		k.waitingSince, k.acquired = never, true
@@ -120,7 +121,9 @@ func (h *holding) convert() *holding {
 		return h
 	}
 	op := h.begin("Promote")
+	s.history.locked(func() { h.promotion = span{s.now(), never} })
 	writer, err := h.Promote(op.ctx)
+	s.history.locked(func() { h.promotion.to = s.now() })
 	if op.judgeOnLease(h, err); err != nil {
 		return h
 	}

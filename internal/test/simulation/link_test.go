@@ -133,7 +133,12 @@ func (l *link) Limits() quorum.Limits {
 }
 
 func (l *link) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	return send(ctx, l, "Acquire", &r, func(ctx context.Context) (quorum.Grant, error) { return l.store.Acquire(ctx, r) })
+	grant, err := send(ctx, l, "Acquire", &r, func(ctx context.Context) (quorum.Grant, error) { return l.store.Acquire(ctx, r) })
+	if refused, ok := err.(*quorum.RefusedError); ok && refused.Outcome == quorum.OutcomeContended && r.Kind != quorum.KindNew {
+		s := l.process.sim
+		s.rejections.add(rejection{at: s.now(), process: l.process, store: l.id, key: r.Key, kind: r.Kind})
+	}
+	return grant, err
 }
 
 func (l *link) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
@@ -184,6 +189,8 @@ func (l *link) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) erro
 			s.tracef("  %s accepts %+v from %v", l.Name(), o, l.process)
 			if o.Forgotten {
 				s.beginRecovery(l.id)
+			} else if o.Quarantine == "" {
+				s.timeline.add(fault{span: span{s.now(), never}, process: l.process, stores: only(l.id), effect: raised})
 			}
 		}
 		return err
@@ -219,6 +226,7 @@ func (l *link) CompleteValues(ctx context.Context, r quorum.Request, base int64)
 		// A request that was meant for an earlier recovery does not end this one.
 		if state, failed := l.store.Inspect(ctx, quorum.Request{Key: probeKey, Set: r.Set, MaxTTL: r.MaxTTL}); failed == nil && !state.Quarantine {
 			l.process.sim.endRecovery(l.id)
+			l.process.sim.timeline.end(l.process.sim.now(), func(f *fault) bool { return f.effect == raised && f.stores == only(l.id) })
 		}
 		return err
 	})

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -58,7 +59,7 @@ func (op *operation) explain(err error) (kind string, _ *excuse) {
 	case is(quorum.ErrNoQuorum):
 		e := s.explainOutage(p, window, excuseOutage)
 		if e == nil {
-			e = op.explainOvertakenAttempt()
+			e = cmp.Or(op.explainOvertakenAttempt(), op.explainSplitStage(err), op.explainUnrestoredValues(err))
 		}
 		return "ErrNoQuorum", e
 	case is(quorum.ErrExpired):
@@ -96,6 +97,45 @@ func (op *operation) explainOvertakenAttempt() (e *excuse) {
 		e = excuseForce.when(forced && !k.acquired)
 	})
 	return e
+}
+
+// explainSplitStage returns an excuse if the stores at another stage rule out a quorum only together
+// with a recovering store.
+func (op *operation) explainSplitStage(err error) *excuse {
+	t, window := &op.client.sim.timeline, op.window()
+	rejected := storesWith(err, func(v quorum.Vote) bool { return v.Outcome == quorum.OutcomeMismatch })
+	return excuseBetweenStages.when(t.changing(window) && !t.blocksQuorum(rejected, window) &&
+		t.blocksQuorum(rejected|t.affected(op.client.process, window, recovering), window))
+}
+
+// explainUnrestoredValues returns an excuse if an operation on values needed stores whose raise a
+// fault has interrupted.
+func (op *operation) explainUnrestoredValues(err error) *excuse {
+	s, p, window := op.client.sim, op.client.process, op.window()
+	var failed *quorum.OpError
+	if !errors.As(err, &failed) || !slices.Contains([]string{"read value", "set value", "once", "ticks"}, failed.Op) {
+		return nil
+	}
+	stores := s.timeline.affected(p, window, unavailable)
+	for _, raise := range s.timeline.raises(window) {
+		during := span{raise.from - s.longestMaxTTL(), raise.from + callLimit}
+		stores |= raise.stores & s.timeline.affected(raise.process, during, unreachable|paused|crashed)
+	}
+	return excuseInterruptedRaise.when(s.timeline.blocksQuorum(stores, window))
+}
+
+// storesWith returns the stores whose votes in err match.
+func storesWith(err error, match func(quorum.Vote) bool) (stores storeMask) {
+	var failed *quorum.OpError
+	if !errors.As(err, &failed) {
+		return 0
+	}
+	for id := range maxStores {
+		if slices.ContainsFunc(failed.Votes, func(v quorum.Vote) bool { return v.Store == storeName(id) && match(v) }) {
+			stores |= only(id)
+		}
+	}
+	return stores
 }
 
 // explainLost covers an error that reports a lost lease. judgeEnd judges the leases that the
@@ -241,6 +281,8 @@ func (op *operation) explainMissingVotes(h *holding) *excuse {
 		return excuseTooFewVotes
 	case failed != 0 && h.since > op.begin-callLimit:
 		return excuseYoungLease
+	case failed != 0 && s.timeline.blocksQuorum(missed|s.rejections.stores(h, quorum.KindRepair, op.window()), past):
+		return excuseOccupiedStore
 	}
 	return nil
 }

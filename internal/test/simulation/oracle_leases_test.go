@@ -39,6 +39,8 @@ func (s *simulation) explainLoss(h *holding, reason quorum.LossReason, forced bo
 		return excuseForce
 	case h.call.noRenew && now >= h.extendedUntil-rounding-h.longestTTL/100:
 		return excuseNoRenew
+	case reason == quorum.LostQuorum && h.promotion.overlaps(s.instant()) && s.rejections.stores(h, quorum.KindConvert, h.promotion) != 0:
+		return excuseReaderInPromotion
 	}
 	return s.explainFailedRenewals(h, reason)
 }
@@ -74,6 +76,8 @@ func (s *simulation) explainFailedRenewals(h *holding, reason quorum.LossReason)
 		return excuseDemotion // a young lease has no vote to spare
 	case !couldRenew(missed):
 		return excuseTooFewVotes
+	case missed != 0 && !couldRenew(missed|s.rejections.stores(h, quorum.KindRepair, past)):
+		return excuseOccupiedStore
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ type simulation struct {
 
 	timeline   timeline
 	history    history
+	rejections rejections
 	deployment deployment
 	load       load
 

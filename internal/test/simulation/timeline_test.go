@@ -18,7 +18,7 @@ func (s span) overlaps(other span) bool { return s.from <= other.to && other.fro
 func (s span) since(d time.Duration) span { return span{s.from - d, s.to} }
 
 // effect is what a fault means for the processes that it affects.
-type effect uint8
+type effect uint16
 
 const (
 	unreachable  effect = 1 << iota // requests fail or are slow
@@ -29,6 +29,7 @@ const (
 	crashed                         // the process is dead, which matters only to its own calls
 	stageLost                       // data loss may have erased the stage of a change
 	behind                          // the store has missed a stage
+	raised                          // the process has raised the store, whose values are not marked complete yet
 
 	unavailable = unreachable | paused | recovering | unconfigured | crashed | stageLost
 	anyEffect   = unavailable | strayVotes | behind
@@ -100,6 +101,18 @@ func (t *timeline) faultsIn(p *process, s span, effects effect) (found []fault) 
 	defer t.mu.Unlock()
 	for _, f := range t.faults {
 		if f.effect&effects != 0 && f.overlaps(s) && f.affects(p) {
+			found = append(found, *f)
+		}
+	}
+	return found
+}
+
+// raises returns the raises of all processes that left a store's values incomplete in s.
+func (t *timeline) raises(s span) (found []fault) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range t.faults {
+		if f.effect == raised && f.overlaps(s) {
 			found = append(found, *f)
 		}
 	}

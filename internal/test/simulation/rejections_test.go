@@ -1,0 +1,43 @@
+package simulation
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// rejection is a repair or a conversion that a store rejected because of another client.
+type rejection struct {
+	at      time.Duration
+	process *process
+	store   int
+	key     string
+	kind    quorum.Kind
+}
+
+// rejections records the rejections that clients have received. Its methods may be called with any
+// lock held.
+type rejections struct {
+	mu  sync.Mutex
+	all []rejection
+}
+
+func (r *rejections) add(one rejection) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.all = append(r.all, one)
+}
+
+// stores returns the stores that rejected the client of h in s, for its key and a kind of request.
+func (r *rejections) stores(h *holding, kind quorum.Kind, s span) (stores storeMask) {
+	key := h.Key()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, one := range r.all {
+		if one.process == h.client.process && one.key == key && one.kind == kind && s.overlaps(span{one.at, one.at}) {
+			stores |= only(one.store)
+		}
+	}
+	return stores
+}
