@@ -532,7 +532,9 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 	case core.EndWaitLimit:
 		e.reasons = append(e.reasons, fmt.Errorf("gave up after waiting %s: %w", display.WithUnitHint(l.settings.wait), context.DeadlineExceeded))
 	case core.EndCancelled:
-		e.interrupted(l.pending.ended, l.failureReason(n) == core.FailureNoQuorum)
+		if e.interrupted(l.pending.ended, l.failureReason(n) == core.FailureNoQuorum); l.route != nil {
+			dropRejection(e)
+		}
 	case core.EndClosed:
 		e.reasons = []error{ErrClosed}
 	}

@@ -71,7 +71,7 @@ func Locate(cfg SetChangeConfig, current uint64, members []Member) Location {
 		return Location{Position: PositionBridge, Status: StatusServed, Settled: true}
 	case oldServed:
 		return Location{Position: PositionOld, Status: StatusServed, Settled: !cfg.metByBoth(r.joint | r.silent)}
-	case r.joint != 0 && cfg.metByBoth(r.joint|r.empty):
+	case r.joint&cfg.OldStores != 0 && cfg.metByBoth(r.joint|r.empty):
 		return Location{Position: PositionJoint, Status: StatusServed, Settled: true}
 	case cfg.Old.Met(r.old|open) || cfg.metByBoth(r.old|r.joint|r.new|open) || cfg.New.Met(r.new|open):
 		return Location{Position: at, Status: StatusUnknown}

@@ -48,6 +48,7 @@ func TestLocate(t *testing.T) {
 		{"joined after data loss", from, "J J J - - J", served(core.PositionJoint)},
 		{"joined without the added stores", from, "J J J ? ? ?", unknown(core.PositionOld)},
 		{"old set after data loss", joint, "J J J O O J", unknown(core.PositionJoint)},
+		{"old stores empty after an abandon", from, "- - - J J J", unknown(core.PositionOld)},
 		{"one store opened", joint, "J J J JN J J", served(core.PositionJoint)},
 		{"opened", from, "? ? ? JN JN ?", served(core.PositionNew)},
 		{"done", joint, "N N ? N N ?", done},

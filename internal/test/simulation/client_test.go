@@ -12,10 +12,11 @@ import (
 // client is a process that runs workloads on one Locker.
 type client struct {
 	*process
-	program   program
-	locker    *quorum.Locker // set before started is closed; nil if the start failed
-	preferred bool
-	follows   *change // the latest change that it was configured for; guarded by deployment.mu
+	program      program
+	locker       *quorum.Locker // set before started is closed; nil if the start failed
+	preferred    bool
+	follows      *change       // the latest change that it was configured for; guarded by deployment.mu
+	configuredAt time.Duration // when it was; guarded by deployment.mu
 
 	ctx     context.Context // the parent of all calls
 	cancel  context.CancelFunc

@@ -3,6 +3,7 @@ package simulation
 import (
 	"slices"
 	"sync"
+	"time"
 )
 
 // change is a membership change that the operator has announced. Its mutable fields are guarded by
@@ -78,9 +79,9 @@ func (d *deployment) isOpened(c *change) bool {
 	return c.opened
 }
 
-// isConfigured reports whether c knows the change in progress, if there is one.
-func (d *deployment) isConfigured(c *client) bool {
+// wasConfigured reports whether c has known the latest change since a time.
+func (d *deployment) wasConfigured(c *client, since time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.change == nil || c.follows == d.change
+	return (d.change == nil || c.follows == d.change) && c.configuredAt < since
 }

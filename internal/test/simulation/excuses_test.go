@@ -102,13 +102,15 @@ var (
 	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
 		"A store that has missed a stage counts as unavailable until it is up to date.")
 	excuseStageLost = permit("lost stage", "docs/operations.md",
-		"If too few stores keep their data during a change to form a quorum, the stage may be lost, "+
+		"If the stores that keep their data and are up to date are too few to form a quorum during a change, the stage may be lost, "+
 			"and clients can receive ErrMismatch until you run the command again.")
 	excuseBetweenStages = permit("recovery between two stages", "docs/operations.md",
 		"While a store is recovering from data loss, operations can fail with ErrNoQuorum in the moment when only some of the other stores have entered a stage.")
 	excuseInterruptedRaise = permit("interrupted raise", "docs/operations.md",
 		"If the command is paused or loses its connection while it raises a store's fencing tokens, "+
 			"that store does not serve lock values until they have been restored, although it has lost no data.")
+	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/operations.md",
+		"The command cannot restore the stage if the old servers are gone, or if an outdated client has used the empty stores first.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
 		"If you add such a store again within one TTL, those votes can block the key until they expire.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",

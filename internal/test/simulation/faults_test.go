@@ -78,7 +78,7 @@ func (s *simulation) loseData(stores storeMask) {
 	}
 	// For a follower, a change lasts until it has noticed the end.
 	recent := s.instant().since(noticeLimit)
-	if s.timeline.changing(recent) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering), recent) {
+	if s.timeline.changing(recent) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering|behind), recent) {
 		s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
 	}
 }

@@ -18,7 +18,9 @@ func (s *simulation) operate(ctx context.Context, r *random) {
 		if !sleep(ctx, r.upTo(pick(r, 0, time.Second, s.length/3))) {
 			return
 		}
-		s.restoreStage(ctx, r, c)
+		if s.restoreStage(ctx, r, c); s.stranded.Load() {
+			return
+		}
 		c = &change{plannedChange: planned}
 		if s.performChange(ctx, r, c, s.changes[i+1:]); c.abandon != planned.abandon {
 			break // the later changes start from another set
@@ -32,12 +34,20 @@ func (s *simulation) operate(ctx context.Context, r *random) {
 func (s *simulation) restoreStage(ctx context.Context, r *random, c *change) {
 	permanent := span{never, never}
 	switch {
-	case c == nil || s.timeline.affected(nil, permanent, stageLost) == 0:
+	case c == nil || s.stranded.Load() || s.timeline.affected(nil, permanent, stageLost) == 0:
 	case c.from.hasQuorumWithout(s.timeline.affected(nil, permanent, unreachable)):
 		s.conclude(ctx, r, c, false)
-	default: // the command needs the retired stores, so the clients must recover by themselves
-		s.timeline.end(s.now()+noticeLimit, func(f *fault) bool { return f.effect == stageLost })
+	default: // the command needs the retired stores
+		s.strand()
 	}
+}
+
+// strand records that no command can restore the stage. The operator then stops, and the run checks
+// only safety.
+func (s *simulation) strand() {
+	s.excuse(excuseStageUnrecoverable)
+	s.stranded.Store(true)
+	s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
 }
 
 // conclude takes a change to its end. It completes a change that can no longer be abandoned.
@@ -154,7 +164,7 @@ func (s *simulation) rollOut(ctx context.Context, r *random, client *client, c *
 	if late {
 		s.idle(ctx, r, r.upTo(2*c.from.maxTTL))
 	}
-	for failures := 0; ctx.Err() == nil; failures++ {
+	for failures := 0; ctx.Err() == nil && !s.stranded.Load(); failures++ {
 		begin := s.now()
 		err := client.reconfigure(c.from, c.to)
 		if err == nil {
@@ -166,14 +176,14 @@ func (s *simulation) rollOut(ctx context.Context, r *random, client *client, c *
 		sleep(ctx, time.Second)
 	}
 	s.deployment.locked(func() {
-		client.follows = c
+		client.follows, client.configuredAt = c, s.now()
 		s.timeline.end(s.now()+readingInterval, func(f *fault) bool { return f.process == client.process && f.effect == unconfigured })
 	})
 }
 
 // rollOutEarly gives a client the set after next as soon as c is opened.
 func (s *simulation) rollOutEarly(ctx context.Context, r *random, client *client, c *change, next storeSet) {
-	for s.idle(ctx, r, time.Second) {
+	for s.idle(ctx, r, time.Second) && !s.stranded.Load() {
 		if s.deployment.isOpened(c) {
 			_ = client.reconfigure(c.to, next) // if this is rejected, the next rollOut repeats it
 			return
@@ -211,7 +221,7 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 	d.locked(func() { d.operators = append(d.operators, p) })
 	defer d.locked(func() { d.operators = slices.DeleteFunc(d.operators, func(o *process) bool { return o == p }) })
 
-	for interruptions := 2; len(stages) > 0 && ctx.Err() == nil; {
+	for interruptions := 2; len(stages) > 0 && ctx.Err() == nil && !s.stranded.Load(); {
 		stage, limit := stages[0], never
 		if s.on.sometimes(r, changeInterrupt, 2) && interruptions > 0 {
 			limit = r.upTo(pick(r, 10*p.latency, time.Second, c.from.maxTTL+time.Second))
@@ -227,7 +237,7 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 			continue
 		}
 		d.locked(func() { c.opened = c.opened || stage >= quorum.ChangeOpened })
-		if stage == quorum.ChangeDone || stage == quorum.ChangeOld {
+		if (stage == quorum.ChangeDone || stage == quorum.ChangeOld) && !s.stranded.Load() {
 			s.timeline.end(s.now()+readingInterval, func(f *fault) bool { return f.effect == stageLost && f.from < begin })
 		}
 		if !r.oneIn(8) { // commands are idempotent, so some are repeated

@@ -199,7 +199,7 @@ func (op *operation) explainMismatch() *excuse {
 	case s.timeline.affected(op.client.process, window, stageLost) != 0:
 		return excuseStageLost
 	case op.name == "Resume": // the lease may already be on the joint set
-		return excuseUnconfigured.when(!s.deployment.isConfigured(op.client))
+		return excuseUnconfigured.when(!s.deployment.wasConfigured(op.client, op.begin))
 	case op.name == "Check" && s.timeline.changing(window):
 		return excuseCheckInChange
 	case op.name == "Check":
@@ -371,6 +371,8 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 	report *quorum.ChangeReport, err error) {
 	disturbed := s.timeline.disturbed(s.from(begin).since(p.lateLimit))
 	switch {
+	case errors.Is(err, quorum.ErrMismatch) && s.timeline.affected(nil, s.instant(), stageLost) != 0:
+		s.strand()
 	case errors.Is(err, quorum.ErrMismatch):
 		s.fail("error/Change/ErrMismatch", "%v to %v: %v", p, stage, err)
 	case err == nil && !reached(report, stage):

@@ -33,6 +33,7 @@ type simulation struct {
 	faultRandom  *random
 	nextStage    atomic.Pointer[chan struct{}] // closed at the next stage transition
 	processCount atomic.Int32
+	stranded     atomic.Bool // see strand
 	background   sync.WaitGroup
 
 	mu       sync.Mutex // guards the results
@@ -99,9 +100,10 @@ func (s *simulation) run(r *random) {
 	s.injectFaults()
 	if finishes(operator.Wait, time.Duration(len(s.changes))*(5*s.longestMaxTTL()+40*time.Second)+time.Second) {
 		time.Sleep(r.upTo(2 * time.Second))
-		stopWorking()
-		s.checkCallsReturn()
-		s.checkClientsWork(ctx)
+		if stopWorking(); !s.stranded.Load() {
+			s.checkCallsReturn()
+			s.checkClientsWork(ctx)
+		}
 	} else {
 		s.fail("stall/operator", "the changes have not finished")
 	}
