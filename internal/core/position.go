@@ -59,7 +59,7 @@ func Locate(cfg SetChangeConfig, current uint64, members []Member) Location {
 		return Location{Status: StatusUnrelated}
 	}
 	r := readingOf(cfg, members)
-	oldServed, newServed := cfg.Old.Met(r.old), cfg.New.Met(r.new)
+	oldServed, newServed := cfg.Old.Met(r.old) && !r.oldRetired(cfg), cfg.New.Met(r.new)
 	jointServed := cfg.metByBoth(r.joint)
 	open := r.silent | r.empty // these stores may accept any set
 	switch {
@@ -116,6 +116,10 @@ func readingOf(cfg SetChangeConfig, members []Member) (r reading) {
 func (r reading) opened(cfg SetChangeConfig) bool {
 	return cfg.New.Met(r.new) && (cfg.New.Met(r.new&r.joint) || cfg.Old.Met((r.joint|r.new)&^r.old) || r.recorded != 0)
 }
+
+// oldRetired reports whether a quorum of the new set records that the old one is retired. Stores that
+// still serve the old set have then missed the change or lost their data.
+func (r reading) oldRetired(cfg SetChangeConfig) bool { return cfg.New.Met(r.recorded) }
 
 // Follower tracks the position of a client. It starts at Position.
 type Follower struct {

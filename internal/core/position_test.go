@@ -57,6 +57,7 @@ func TestLocate(t *testing.T) {
 		{"new stores used too early", from, "? ? ? N N N", unknown(core.PositionOld)},
 		{"record without a quorum", joint, "? ? ? Nr ? ?", unknown(core.PositionJoint)},
 		{"both sets in use", from, "O O O N N N", mismatch(core.PositionOld)},
+		{"old stores used again after the change", from, "O O O Nr Nr N", done},
 		{"abandoned", joint, "O O J O O O", served(core.PositionOld)},
 		{"abandoned, and another change begun", joint, "OX OX O ? ? ?", served(core.PositionOld)},
 		{"another change joined", from, "X X X X X ?", mismatch(core.PositionOld)},

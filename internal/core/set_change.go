@@ -18,6 +18,7 @@ type SetChangeConfig struct {
 	CallLimit time.Duration
 	ScanLimit time.Duration // additional time for a call that scans a store's counters
 	Work      bool          // the caller performs the [ChangeWork]; otherwise it is skipped
+	Lengthens bool          // the new set has the longer MaxTTL
 	Hung      Set           // stores that are known to time out
 	Bugs      Bugs
 }
@@ -444,14 +445,14 @@ func (c *SetChange) plan(now clock.Instant) {
 		return
 	}
 	switch until := c.cfg.Until; {
+	case c.cfg.Work && c.outdated() != 0:
+		c.startWork(now, WorkReadmit, c.outdated())
 	case !c.mayOpen && (c.stage < ChangeJoining || until <= ChangeJoining && c.stage == ChangeJoining):
 		c.advance(now, ChangeJoining)
 	case !c.mayOpen && (c.stage < ChangeJoined || until <= ChangeJoined):
 		c.advance(now, ChangeJoined)
 	case !c.mayOpen:
 		c.prepare(now)
-	case c.cfg.Work && c.between(ChangeOld, ChangeOld)&c.cfg.NewStores != 0:
-		c.startWork(now, WorkReadmit, c.between(ChangeOld, ChangeOld)&c.cfg.NewStores)
 	case c.cfg.Work && c.stage >= ChangeOpened && !c.recorded:
 		c.startWork(now, WorkRecord, c.cfg.NewStores&c.reading().new)
 	case c.stage < ChangeOpened || until <= ChangeOpened && c.stage == ChangeOpened:
@@ -691,7 +692,9 @@ func (c *SetChange) serving(sets Sets) Set {
 }
 
 // oldServed reports whether a quorum serves clients of the old set.
-func (c *SetChange) oldServed() bool { return c.cfg.Old.Met(c.between(ChangeOld, ChangeJoining)) }
+func (c *SetChange) oldServed() bool {
+	return c.cfg.Old.Met(c.between(ChangeOld, ChangeJoining)) && !c.reading().oldRetired(c.cfg)
+}
 
 // Rival reports whether a store serves both the old set and the joint set of another change, which
 // is therefore in progress or was left unfinished.

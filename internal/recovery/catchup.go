@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -96,7 +95,10 @@ const readmitRequests = 4
 func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Sets) error {
 	r := c.Request
 	r.Set = core.Readmitting(r.Set)
-	between := core.SetsOf(r.Set, rand.Uint64()) // a delayed request of another readmission does not match
+	between := core.SetsOf(r.Set)
+	if outdated == between {
+		outdated = core.SetsOf(c.Request.Set) // a sharded store may have applied the last step in part
+	}
 	_, err := fanout.One(ctx, readmitRequests*r.Limit, s, func(ctx context.Context) (a core.Answer, err error) {
 		if err = s.Serve(ctx, r, &core.ServeOrder{From: outdated, To: between}); err == nil {
 			a, err = s.ReadStep(ctx, r)
@@ -117,7 +119,7 @@ func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Sets) error
 func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays core.Set) (stores core.Set) {
 	own := s.Client.Request.Set
 	retired := func(set uint64) bool {
-		keys := []uint64{set, core.Abandoned(set), core.Readmitting(set)} // Readmitting is its own inverse
+		keys := []uint64{set, core.Abandoned(set), core.Readmitting(set), core.Abandoned(core.Readmitting(set))} // Readmitting is its own inverse
 		for leaf, m := range members {
 			if m.Serves.Has(own) && slices.ContainsFunc(keys, func(key uint64) bool { return s.IsRetired(ctx, leaf, key) }) {
 				return true

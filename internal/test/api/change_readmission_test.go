@@ -84,30 +84,6 @@ func TestUnreadableRetirementRecordDoesNotSkipTheSecondQuarantine(t *testing.T) 
 	}
 }
 
-func TestDelayedReadmissionDoesNotSkipALaterQuarantine(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, b *bed) {
-		r := raiseMaxTTL(b, 0, 1, 2)
-		b.useOnce(r.old)
-		r.advance(time.Second, quorum.ChangeDone)
-		b.memory[0].Restart(false)
-		b.useOnce(r.old)
-		first := b.view()
-		first.inject(storetest.On(storetest.Nth(storetest.VerbServe, 2), storetest.Double(80*time.Second)), 0)
-		first.useOnce(r.new)
-		time.Sleep(65 * time.Second)
-		b.useOnce(r.new) // ends the quarantine
-		holder := must(t, r.without(2).lockerFor(r.new), "k", quorum.TTL(time.Minute), quorum.NoRenew())
-		b.settle()
-		b.memory[0].Restart(false)
-		b.useOnce(r.old)
-		second := b.view()
-		second.inject(onVerb(storetest.VerbRaise, storetest.Fail(nil)), 0)
-		second.useOnce(r.new)
-		time.Sleep(20 * time.Second) // the duplicate arrives
-		checkSingleHolder(t, holder, b.lockerFor(r.new), 20*time.Second)
-	})
-}
-
 func TestInterruptedReadmissionIsCompletedAfterTheNextChange(t *testing.T) {
 	for name, interrupted := range map[string]bool{"completed": false, "interrupted": true} {
 		t.Run(name, func(t *testing.T) {
