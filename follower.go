@@ -74,7 +74,10 @@ func (l *Locker) follow(ctx context.Context, p *changePlan, at core.Location, mo
 // their events may run an observer that calls the Locker.
 func (l *Locker) moveTo(r *route, p core.Position) {
 	r.position.Store(uint32(p))
-	l.current.Store(r.at(p))
+	if to, from := r.at(p), l.current.Swap(r.at(p)); to != from {
+		from.quarantine.SetPaused(true)
+		to.quarantine.SetPaused(false)
+	}
 	l.moves.Add(1)
 	for _, lease := range l.leases.All() {
 		lease.d.WakeLater()

@@ -33,6 +33,7 @@ type Monitor struct {
 	closed  chan struct{}
 
 	mu          sync.Mutex
+	paused      bool
 	checkedAt   clock.Instant
 	running     map[int]*refill // by leaf
 	quarantined map[int]bool    // leaves known to be quarantined
@@ -92,6 +93,10 @@ func (q *Monitor) EndNow(ctx context.Context) {
 		done := make(chan struct{})
 		tried = append(tried, done)
 		r.d.Do(func(now clock.Instant) {
+			if r.stopped {
+				close(done)
+				return
+			}
 			r.waiting = append(r.waiting, done)
 			if r.machine.Stage() == core.RefillResting {
 				r.machine.Start(now)
@@ -123,6 +128,7 @@ type refill struct {
 	d           *driver.Driver
 	machine     *core.Refill
 	quarantined bool // confirmed by the store; refills are also started as checks
+	stopped     bool // by SetPaused
 	raised      bool // this refill has tried to end the quarantine
 	reportedAt  clock.Instant
 	waiting     []chan struct{} // closed once the store votes, or cannot leave quarantine yet
@@ -135,7 +141,7 @@ const repeatStuckReport = time.Minute
 func (q *Monitor) Start(leaf int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.isClosed() || q.running[leaf] != nil {
+	if q.isClosed() || q.paused || q.running[leaf] != nil {
 		return
 	}
 	at := q.client.Set.Leaves[leaf]
@@ -160,10 +166,7 @@ func (r *refill) Settled(now clock.Instant) func() {
 	stage := r.machine.Stage()
 	r.restoreValues(stage)
 	if stage == core.RefillDone || stage == core.RefillResting {
-		for _, done := range r.waiting {
-			close(done)
-		}
-		r.waiting = nil
+		r.notifyWaiting()
 	}
 	switch {
 	case stage == core.RefillDone:
@@ -247,6 +250,33 @@ func (q *Monitor) isClosed() bool {
 	default:
 		return false
 	}
+}
+
+// SetPaused stops all refills and prevents new ones, or allows them again. A client pauses the Monitor
+// of a set that it has left, because its requests would bind an empty store to that set.
+func (q *Monitor) SetPaused(paused bool) {
+	q.mu.Lock()
+	var stopped map[int]*refill
+	if q.paused = paused; paused {
+		stopped, q.running, q.checkedAt = q.running, map[int]*refill{}, 0
+		clear(q.quarantined)
+	}
+	q.mu.Unlock()
+	for _, r := range stopped {
+		r.d.Stop()
+		r.d.Lock()
+		r.stopped = true
+		r.notifyWaiting()
+		r.d.Unlock()
+	}
+}
+
+// notifyWaiting wakes the callers of EndNow. The caller holds the driver's lock.
+func (r *refill) notifyWaiting() {
+	for _, done := range r.waiting {
+		close(done)
+	}
+	r.waiting = nil
 }
 
 // Close stops all refills. Calls in flight are bounded by their timeouts.

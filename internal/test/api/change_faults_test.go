@@ -226,6 +226,24 @@ func TestChangeRecoversAStoreThatAnOutdatedClientBound(t *testing.T) {
 	})
 }
 
+func TestRecoveryOnAnAbandonedJointSetStops(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		must(t, l, "used")
+		r.advance(3*time.Second, quorum.ChangeJoined)
+		joint := serves(t, b, 0)[0]
+		b.memory[0].Restart(false)
+		must(t, l, "k", quorum.AskOrder(quorum.AllAtOnce)) // finds the quarantine
+		r.advance(3*time.Second, quorum.ChangeOld)
+		usesJoint := func(c storetest.Call) bool { return c.Verb != storetest.VerbServes && c.Request.Set == joint }
+		before := len(b.spoil[0].Log(usesJoint))
+		if time.Sleep(time.Minute); len(b.spoil[0].Log(usesJoint)) != before {
+			t.Errorf("the client still sends %v", b.spoil[0].Log(usesJoint)[before])
+		}
+	})
+}
+
 // A mistyped address must not take a store away from another deployment.
 func TestClientsDoNotAdoptAStoreOfAnUnrelatedSet(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {

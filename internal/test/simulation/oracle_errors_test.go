@@ -198,8 +198,8 @@ func (op *operation) explainMismatch() *excuse {
 		return excuseUnconfigured
 	case s.timeline.affected(op.client.process, window, stageLost) != 0:
 		return excuseStageLost
-	case op.name == "Resume": // the lease may already be on the joint set
-		return excuseUnconfigured.when(!s.deployment.wasConfigured(op.client, op.begin))
+	case op.name == "Resume": // the lease may already be on the joint set, which a closing client is not given
+		return excuseUnconfigured.when(op.client.closing.Load() || !s.deployment.wasConfigured(op.client, op.begin))
 	case op.name == "Check" && s.timeline.changing(window):
 		return excuseCheckInChange
 	case op.name == "Check":
