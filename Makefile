@@ -40,8 +40,8 @@ soak: ## run all tests at full size, which takes an hour or two
 race: ## run the race detector on the root module and the Redis store, or on STORE
 	@scripts/test race $(STORE)
 
-sim: ## simulate the whole library for SIM_TIME (10m), starting at a seed that SEED selects
-	go test -vet=off -count=1 -timeout 0 -v ./internal/test/simulation -seed-from $(SEED) -for $(SIM_TIME)
+sim: ## simulate the whole library for SIM_TIME (10m) from a seed that SEED selects, or run the first SEEDS seeds
+	go test -vet=off -count=1 -timeout 0 -v ./internal/test/simulation $(if $(SEEDS),-seeds $(SEEDS),-seed-from $(SEED) -for $(SIM_TIME))
 
 sim-protocol: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORUM_SIM_SEEDS select the seeds
 	go test -timeout 10m -v ./internal/sim/...

@@ -10,8 +10,9 @@ import (
 // deployment.mu.
 type change struct {
 	plannedChange
-	required bool // the stores may reject clients that do not follow it
-	opened   bool
+	followsAbandon bool // the previous change was abandoned
+	required       bool // the stores may reject clients that do not follow it
+	opened         bool
 	// opening means that an operator has tried to open the new set, although the plan is to abandon
 	// the change. Only the operator uses it.
 	opening bool

@@ -111,6 +111,8 @@ var (
 			"that store does not serve lock values until they have been restored, although it has lost no data.")
 	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/operations.md",
 		"The command cannot restore the stage if the old servers are gone, or if an outdated client has used the empty stores first.")
+	excuseDelayedStage = permit("delayed request of an abandoned change", "docs/operations.md",
+		"A delayed request can make an abandoned change appear to be in progress; abandon it again.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
 		"If you add such a store again within one TTL, those votes can block the key until they expire.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",

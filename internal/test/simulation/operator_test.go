@@ -21,7 +21,7 @@ func (s *simulation) operate(ctx context.Context, r *random) {
 		if s.restoreStage(ctx, r, c); s.stranded.Load() {
 			return
 		}
-		c = &change{plannedChange: planned}
+		c = &change{plannedChange: planned, followsAbandon: c != nil && c.abandon}
 		if s.performChange(ctx, r, c, s.changes[i+1:]); c.abandon != planned.abandon {
 			break // the later changes start from another set
 		}
@@ -38,14 +38,14 @@ func (s *simulation) restoreStage(ctx context.Context, r *random, c *change) {
 	case c.from.hasQuorumWithout(s.timeline.affected(nil, permanent, unreachable)):
 		s.conclude(ctx, r, c, false)
 	default: // the command needs the retired stores
-		s.strand()
+		s.strand(excuseStageUnrecoverable)
 	}
 }
 
-// strand records that no command can restore the stage. The operator then stops, and the run checks
-// only safety.
-func (s *simulation) strand() {
-	s.excuse(excuseStageUnrecoverable)
+// strand records that repeating a command cannot help, for a reason that the manual names. The
+// operator then stops, and the run checks only safety.
+func (s *simulation) strand(reason *excuse) {
+	s.excuse(reason)
 	s.stranded.Store(true)
 	s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
 }

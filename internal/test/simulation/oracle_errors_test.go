@@ -372,7 +372,9 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 	disturbed := s.timeline.disturbed(s.from(begin).since(p.lateLimit))
 	switch {
 	case errors.Is(err, quorum.ErrMismatch) && s.timeline.affected(nil, s.instant(), stageLost) != 0:
-		s.strand()
+		s.strand(excuseStageUnrecoverable)
+	case errors.Is(err, quorum.ErrMismatch) && c.followsAbandon && s.timeline.delayedRequests(s.from(0)):
+		s.strand(excuseDelayedStage)
 	case errors.Is(err, quorum.ErrMismatch):
 		s.fail("error/Change/ErrMismatch", "%v to %v: %v", p, stage, err)
 	case err == nil && !reached(report, stage):

@@ -190,3 +190,8 @@ func (t *timeline) disturbed(s span) bool {
 	stores := t.affected(nil, s, anyEffect)
 	return t.anySet(s, func(set storeSet) bool { return set.stores&stores != 0 })
 }
+
+// delayedRequests reports whether a request that was sent in s may have arrived late.
+func (t *timeline) delayedRequests(s span) bool {
+	return slices.ContainsFunc(t.faultsIn(nil, s, anyEffect), func(f fault) bool { return f.network == netLate || f.network == netDuplicate })
+}
