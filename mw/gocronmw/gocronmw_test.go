@@ -206,7 +206,7 @@ func TestLostLockCancelsJob(t *testing.T) {
 			<-ctx.Done()
 			return nil // as if the job had not noticed
 		})
-		pass(12 * time.Minute)
+		pass(17 * time.Minute) // includes the attempts to record the job
 		if failed := seen[0].failed; len(failed) != 1 || !errors.Is(failed[0], quorum.ErrLost) {
 			t.Errorf("failures = %v, want ErrLost", failed)
 		}
