@@ -33,7 +33,7 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 	replies := fanout.All(ctx, r.Limit, stores, func(ctx context.Context, s RecordReader) (core.Answer, error) {
 		return e.readQuarantine(ctx, r, s, inUse)
 	})
-	errs, overdue, step := map[int]error{}, map[int]time.Duration{}, int64(0)
+	errs, overdue := map[int]error{}, map[int]time.Duration{}
 	for n, reply := range replies {
 		i, a := leaves[n], reply.Value
 		states[i].Quarantine, states[i].QuarantineLeft = a.Step.Quarantine != "", a.Left
@@ -42,9 +42,8 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 		} else if states[i].Quarantine && a.Left == 0 {
 			overdue[i] = a.Step.Overdue
 		}
-		step = max(step, a.Step.Step)
 	}
-	e.addStuckTime(states, overdue, step)
+	e.addStuckTime(states, overdue)
 	e.skipUnused(states)
 	return errs
 }
@@ -66,10 +65,9 @@ func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordR
 }
 
 // addStuckTime accounts for elapsed quarantines that cannot end yet: either an unresponsive store
-// may know higher tokens, or a store serves another set and none has a record of this one; see
-// [core.Refill]. overdue holds the time since each quarantine elapsed, and step is the highest
-// step among the quarantined stores.
-func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration, step int64) {
+// may know higher tokens, or a store serves another set and no quorum votes; see [core.Refill].
+// overdue holds the time since each quarantine elapsed.
+func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 	if e.Set.Nested() {
 		return // each nested set has a separate rule
 	}
@@ -84,7 +82,7 @@ func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration, s
 			voting = voting.With(i)
 		}
 	}
-	if others && voting == 0 && step == 0 {
+	if others && !e.Set.Rule.Met(voting) {
 		for i := range overdue {
 			states[i].QuarantineLeft = e.MaxTTL // at least
 		}
