@@ -190,25 +190,6 @@ func (c *SetChange) Left(now clock.Instant) time.Duration {
 	return max(until.Sub(now), 0)
 }
 
-// oldLeasesEnd returns when an old quorum will have rejected the old set for MaxTTL, or Never. Only
-// stores that responded to the last survey count: data loss or a delayed request can make a store
-// serve the old set again.
-func (c *SetChange) oldLeasesEnd() clock.Instant {
-	end, stores := Never, c.joined&c.reachable
-	for i := range c.cfg.Old.N() {
-		var earlier Set
-		for j := range c.cfg.Old.N() {
-			if stores.Has(j) && c.joinedAt[j] <= c.joinedAt[i] {
-				earlier = earlier.With(j)
-			}
-		}
-		if stores.Has(i) && c.cfg.Old.Met(earlier) {
-			end = min(end, c.joinedAt[i].Add(c.cfg.Request.MaxTTL))
-		}
-	}
-	return end
-}
-
 // Calls returns and clears the calls to send now.
 func (c *SetChange) Calls() []Call { return c.AppendCalls(nil) }
 
@@ -564,54 +545,6 @@ func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bo
 	return true
 }
 
-// prepare waits until every lease of the old set has ended, and then raises a quorum of the new
-// set.
-func (c *SetChange) prepare(now clock.Instant) {
-	early := c.between(ChangeDone, ChangeDone) != 0
-	lagging := c.between(ChangeNone, ChangeJoining) != 0
-	until := c.oldLeasesEnd()
-	waits := now < until && !c.cfg.Bugs.has(BugChangeNoWait)
-	if waits {
-		c.raised, c.copied = 0, false // clients of the old set may since have issued tokens and written values
-	}
-	switch {
-	case early || lagging: // stores that returned or lost their data
-		c.advance(now, ChangeJoined)
-	case until == Never || !c.cfg.New.Met(c.joined&c.reachable):
-		c.pause(now, changePause)
-	case waits:
-		c.pause(now, until.Sub(now))
-	case c.cfg.New.Met(c.raised) && c.cfg.Work && !c.copied:
-		c.startWork(now, WorkCopy, c.cfg.NewStores)
-	case c.cfg.New.Met(c.raised) || c.cfg.Bugs.has(BugChangeNoRaise):
-		c.commit(now)
-	default:
-		c.highest, c.ceiling, c.read, c.oldRead, c.voting, c.overdue = 0, 0, 0, 0, 0, false
-		asked := c.between(ChangeJoined, ChangeOpened)
-		c.startTask(now, taskReadSteps, asked)
-		c.wakeAt = c.wakeAt.Add(c.cfg.ScanLimit)
-		for i := range c.cfg.Old.N() {
-			if asked.Has(i) {
-				c.send(i, ReadStep, func(r *Request) { r.withScan(c.cfg.ScanLimit) })
-			}
-		}
-	}
-}
-
-// commit makes an old quorum commit to the change, and then opens the new set.
-func (c *SetChange) commit(now clock.Instant) {
-	pending := c.serving(c.serves(ChangeJoined)) & c.cfg.OldStores
-	switch done := c.between(ChangeJoined, ChangeOpened) &^ pending; {
-	case c.cfg.Old.Met(done):
-		c.mayOpen = true
-		c.advance(now, ChangeOpened)
-	case c.cfg.Old.Met(done | pending):
-		c.update(now, pending, committed(c.cfg.Joint))
-	default:
-		c.pause(now, changePause)
-	}
-}
-
 // update makes stores serve sets, provided that they have not changed since the last survey.
 func (c *SetChange) update(now clock.Instant, stores Set, sets Sets) {
 	c.startTask(now, taskMove, stores)
@@ -620,64 +553,6 @@ func (c *SetChange) update(now clock.Instant, stores Set, sets Sets) {
 			c.send(i, Serve, func(r *Request) { r.Serve = &ServeOrder{c.sets[i], sets} })
 		}
 	}
-}
-
-// onReading records a store's high-water mark. Only voting stores count toward the old quorum. A
-// new store whose quarantine period has elapsed may also be raised, but only in the round after
-// this was observed. The current round's readings may predate the end of the period, and miss a
-// token that was confirmed with a vote that the store lost.
-func (c *SetChange) onReading(store int, s StepReading) {
-	seen := c.quarantinesOver[store]
-	c.quarantinesOver[store] = ""
-	c.read, c.ceiling = c.read.With(store), max(c.ceiling, s.Bound())
-	if c.cfg.OldStores.Has(store) {
-		c.highest = max(c.highest, s.Step)
-		c.overdue = c.overdue || s.Overdue >= c.cfg.Request.MaxTTL
-	}
-	switch {
-	case s.Quarantine == "":
-		c.voting = c.voting.With(store)
-		if c.cfg.OldStores.Has(store) {
-			c.oldRead = c.oldRead.With(store)
-		}
-	case s.Over:
-		c.quarantinesOver[store] = s.Quarantine
-		if seen == s.Quarantine {
-			c.voting = c.voting.With(store)
-		}
-	}
-}
-
-// raise raises new stores above the tokens of an old quorum. If too few old stores vote, it
-// recovers those first.
-func (c *SetChange) raise(now clock.Instant) {
-	who := c.voting & c.cfg.NewStores &^ c.raised
-	if !c.cfg.Old.Met(c.oldRead) {
-		who = c.recoverable()
-	}
-	if who == 0 {
-		c.pause(now, changePause)
-		return
-	}
-	c.startTask(now, taskRaise, who)
-	for i := range c.cfg.Old.N() {
-		if who.Has(i) {
-			c.send(i, Raise, func(r *Request) {
-				r.Raise = RaiseOrder{Quarantine: c.quarantinesOver[i], Step: c.highest, Ceiling: c.ceiling}
-			})
-		}
-	}
-}
-
-// recoverable returns the old stores whose quarantine the change must end itself to get an old
-// quorum, because there may be no joint client to do so. Like [Refill], it waits another MaxTTL
-// for unresponsive stores that could complete a quorum.
-func (c *SetChange) recoverable() Set {
-	silent := c.cfg.OldStores &^ c.read
-	if !c.cfg.Old.Met(c.voting) || c.cfg.Old.Met(c.oldRead|silent) && !c.overdue {
-		return 0
-	}
-	return c.voting & c.cfg.OldStores &^ c.oldRead
 }
 
 // serving returns the stores that responded and serve exactly the given sets.
