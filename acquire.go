@@ -151,11 +151,12 @@ func (b *backend) acquireOnce(ctx context.Context, key string, s *settings, pend
 // pendingAcquire holds state that is needed only during acquisition. It is separate from Lease to
 // keep held leases small.
 type pendingAcquire struct {
-	decided chan struct{} // closed when the fields below are set
-	won     bool
-	failure error
-	ended   error // the error of the context that ended the wait
-	hasSlot bool  // in Locker.acquireLimit
+	decided   chan struct{} // closed when the fields below are set
+	won       bool
+	failure   error
+	ended     error // the error of the context that ended the wait
+	hasSlot   bool  // in Locker.acquireLimit
+	undecided bool  // Wait elapsed before any attempt had a result
 
 	mayRepeat bool // retryRecovered and retryAllStores are allowed
 	retry     retry
@@ -366,6 +367,7 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	failure := l.acquireError(now, n)
 	l.cause, l.pending.failure = failure, failure
 	p := l.pending
+	p.undecided = n.End == core.EndWaitLimit && n.Failure == core.FailureNone
 	mayRepeat := p.mayRepeat && n.End == core.EndDecided
 	switch {
 	case n.End == core.EndMoved:

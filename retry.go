@@ -80,7 +80,11 @@ func (a *acquisition) runOn(ctx context.Context, b *backend) (interruption error
 			a.pending = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry == retryMoved, place: p.place}
 		}
 		a.settings = a.settings.limitTTL(b.ttlLimit())
+		previous := a.err
 		a.lease, a.err = b.acquireOnce(ctx, a.key, a.settings, a.pending)
+		if a.pending.undecided && errors.Is(previous, ErrHeld) { // the previous lease has the latest result
+			a.err = withEndCause(previous, context.DeadlineExceeded)
+		}
 		switch a.pending.retry {
 		case retryNone, retryMoved:
 			return a.pending.interruption

@@ -110,6 +110,7 @@ type SetChange struct {
 	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
 	retired   Set                     // see Member
 	hung      Set                     // stores whose last call timed out; surveys do not wait for them
+	seenEarly Set                     // stores that served only the new set in a survey that did not show it open
 	failing   Set                     // stores whose last update failed
 	stuck     Set                     // stores whose last two updates failed; they count as unresponsive
 	reachable Set                     // stores that responded to the last finished survey
@@ -419,6 +420,13 @@ func (c *SetChange) plan(now clock.Instant) {
 	case c.mayOpen:
 	case c.cfg.New.Met(c.between(ChangeOpened, ChangeDone)|c.silent) && c.cfg.Old.Met(c.between(ChangeJoined, ChangeDone)|c.silent):
 		c.pause(now, changePause) // the outcome depends on the unresponsive stores
+		return
+	}
+	// A survey is not atomic, so a store that seems to serve the new set too early may only have been
+	// read after a concurrent run had finished. A second survey would show that in the other stores.
+	if early := c.between(ChangeDone, ChangeDone); !c.mayOpen && early&^c.seenEarly != 0 {
+		c.seenEarly |= early
+		c.survey(now)
 		return
 	}
 	c.updateStage(now)

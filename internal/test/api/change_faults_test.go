@@ -108,6 +108,22 @@ func TestCanceledChangeOnHealthyStoresIsNotAnOutage(t *testing.T) {
 	})
 }
 
+func TestSlowOperatorDoesNotRevertAChangeThatEndsDuringItsSurvey(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: []int{0, 1}}}
+		must(t, b.lockerFor(r.old), "used")
+		wait := r.startChange(quorum.ChangeDone)
+		time.Sleep(14750 * time.Millisecond)
+		slow := rollout{b.view(), r.old, r.new}
+		slow.inject(onVerb(storetest.VerbServes, storetest.LateReply(500*time.Millisecond)), 0, 2)
+		slow.inject(onVerb(storetest.VerbServes, storetest.Latency(500*time.Millisecond)), 1)
+		slow.change(quorum.ChangeDone)
+		if wait(); slow.calls(storetest.VerbServe) > 0 {
+			t.Errorf("the slow operator has updated stores: %v", slow.spoil[1].Log(storetest.Verbs(storetest.VerbServe)))
+		}
+	})
+}
+
 func TestOvertakenOperatorSucceeds(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}

@@ -158,6 +158,20 @@ func TestWaiterKeepsWaitingWhileItCannotReadTheStage(t *testing.T) {
 	})
 }
 
+func TestWaitThatElapsesRightAfterAMoveReportsTheHolder(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, r.client(), "k")
+		slow := rollout{b.view(), r.old, r.new}
+		l := slow.client()
+		slow.inject(onVerb(storetest.VerbAcquire, storetest.Latency(200*time.Millisecond)), 0, 1, 2, 3, 4, 5)
+		r.advance(0, quorum.ChangeJoining) // the client notices that after a second
+		if _, err := l.Acquire(t.Context(), "k", quorum.Wait(1150*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Acquire = %v, want ErrHeld and DeadlineExceeded", err)
+		}
+	})
+}
+
 func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		b.allowHandovers()
