@@ -6,6 +6,6 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/quorumlock/quorum v0.0.0-20261226062722-d4a58c9e5be4
+	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
 	github.com/robfig/cron/v3 v3.0.1
 )

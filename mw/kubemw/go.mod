@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/quorumlock/quorum v0.0.0-20261226062722-d4a58c9e5be4
+	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
 	k8s.io/klog/v2 v2.140.0

@@ -4,7 +4,7 @@ go 1.26.7
 
 require (
 	github.com/hashicorp/consul/api v1.34.5
-	github.com/quorumlock/quorum v0.0.0-20261226062722-d4a58c9e5be4
+	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.12.0
-	github.com/quorumlock/quorum v0.0.0-20261226062722-d4a58c9e5be4
+	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
 	golang.org/x/sync v0.22.0
 )
 

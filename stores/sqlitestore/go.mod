@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261226062722-d4a58c9e5be4
+	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
 	modernc.org/sqlite v1.62.0
 )
 
