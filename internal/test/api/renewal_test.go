@@ -176,13 +176,23 @@ func TestShortLeasesAreRenewedFirst(t *testing.T) {
 func TestExpiryWarningDoesNotStartRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHeldLeases(t, 6000) // renewals are due at 10 s, and EventExpiring at 15 s
+		// The requests for the remaining votes have their own limit, so let them complete first.
+		time.Sleep(time.Second)
 		for _, s := range c.stores {
 			s.takes.Store(int64(900 * time.Millisecond))
 		}
-		c.most()
-		time.Sleep(20 * time.Second)
-		if most := c.most(); most > 700 {
-			t.Errorf("%d concurrent calls to one store, want about 512", most)
+		// A renewal frees its slot at the quorum, so its third call can overlap the next renewal
+		// within one instant. The calls are therefore counted when all goroutines are blocked.
+		var most int64
+		for range 190 {
+			time.Sleep(100 * time.Millisecond)
+			synctest.Wait()
+			for _, s := range c.stores {
+				most = max(most, s.under.Load())
+			}
+		}
+		if most != 512 {
+			t.Errorf("%d concurrent calls to one store, want 512", most)
 		}
 		for _, s := range c.stores {
 			s.takes.Store(0)
