@@ -162,9 +162,19 @@ func TestCheckerFindsInjectedViolations(t *testing.T) {
 				r.usage[i].Heap *= i + 1
 			}
 		}, "growth"},
+		{"the connection pools fill up", func(r *record) {
+			for i := range r.usage[30:] {
+				r.usage[30+i].Files += 5 * redisPoolSize()
+			}
+		}, ""},
+		{"more files are open than the pools hold", func(r *record) {
+			for i := range r.usage[30:] {
+				r.usage[30+i].Files += 5*redisPoolSize() + 31
+			}
+		}, "growth"},
 		{"a new set is opened", func(r *record) {
 			for i := range r.usage[30:] {
-				r.usage[30+i].Files, r.usage[30+i].NewSets = 100, 1
+				r.usage[30+i].Goroutines, r.usage[30+i].NewSets = 100, 1
 			}
 		}, ""},
 		{"a panic", func(r *record) { r.output[1] = []string{"panic: boom"} }, "output"},

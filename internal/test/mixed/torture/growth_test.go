@@ -4,6 +4,7 @@ package torture
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 
 	"github.com/quorumlock/quorum/internal/test/mixed/torture/report"
@@ -31,6 +32,8 @@ func (r *record) leaks() map[int]string {
 		if us[third].At.Sub(us[0].At) < 8*r.settings.ttl {
 			tolerance = 5
 		}
+		// One burst of calls fills the connection pools, and the Redis store keeps idle connections.
+		pooled := (1 + us[0].NewSets) * len(r.settings.kinds) * redisPoolSize()
 		least := func(us []report.Usage, of func(report.Usage) int) int {
 			return of(slices.MinFunc(us, func(a, b report.Usage) int { return of(a) - of(b) }))
 		}
@@ -39,15 +42,18 @@ func (r *record) leaks() map[int]string {
 			of   func(report.Usage) int
 			more int // the tolerated increase
 		}{
-			{"bytes of memory", func(u report.Usage) int { return u.Heap }, 8 << 20},
-			{"goroutines", func(u report.Usage) int { return u.Goroutines }, 30},
-			{"open files", func(u report.Usage) int { return u.Files }, 30},
+			{"bytes of memory", func(u report.Usage) int { return u.Heap }, tolerance * 8 << 20},
+			{"goroutines", func(u report.Usage) int { return u.Goroutines }, tolerance * 30},
+			{"open files", func(u report.Usage) int { return u.Files }, tolerance*30 + pooled},
 		} {
 			first, last := least(us[1:third], row.of), least(us[len(us)-third:], row.of)
-			if last > first+tolerance*row.more {
+			if last > first+row.more {
 				leaks[client] = fmt.Sprintf("%d %s at the start and %d at the end", first, row.name, last)
 			}
 		}
 	}
 	return leaks
 }
+
+// redisPoolSize returns the default size of the Redis store's connection pool.
+func redisPoolSize() int { return max(32, 8*runtime.GOMAXPROCS(0)) }
