@@ -159,12 +159,13 @@ func TestCheckerFindsInjectedViolations(t *testing.T) {
 		{"a vote remains", func(r *record) { r.left = []string{"a vote"} }, "left"},
 		{"memory grows", func(r *record) {
 			for i := range r.usage {
-				r.usage[i].Heap *= i + 1
+				r.usage[i].Heap += i * (1<<20 + redisPoolSize()*redisBuffers/4)
 			}
 		}, "growth"},
 		{"the connection pools fill up", func(r *record) {
 			for i := range r.usage[30:] {
 				r.usage[30+i].Files += 5 * redisPoolSize()
+				r.usage[30+i].Heap += 5 * redisPoolSize() * redisBuffers
 			}
 		}, ""},
 		{"more files are open than the pools hold", func(r *record) {

@@ -42,7 +42,7 @@ func (r *record) leaks() map[int]string {
 			of   func(report.Usage) int
 			more int // the tolerated increase
 		}{
-			{"bytes of memory", func(u report.Usage) int { return u.Heap }, tolerance * 8 << 20},
+			{"bytes of memory", func(u report.Usage) int { return u.Heap }, tolerance*(8<<20) + pooled*redisBuffers},
 			{"goroutines", func(u report.Usage) int { return u.Goroutines }, tolerance * 30},
 			{"open files", func(u report.Usage) int { return u.Files }, tolerance*30 + pooled},
 		} {
@@ -54,6 +54,9 @@ func (r *record) leaks() map[int]string {
 	}
 	return leaks
 }
+
+// redisBuffers is the size of the read and write buffers of a go-redis connection.
+const redisBuffers = 2 * 32 << 10
 
 // redisPoolSize returns the default size of the Redis store's connection pool.
 func redisPoolSize() int { return max(32, 8*runtime.GOMAXPROCS(0)) }
