@@ -283,7 +283,7 @@ func (f *Refill) decide(now clock.Instant) {
 	case !all:
 		return
 	case f.others != 0:
-		// A store serves another set, whose clients may hold locks. Either the list of stores was
+		// A store is configured for a different set, whose clients may hold locks. Either the list of stores was
 		// extended without a membership change, or a change has retired this set. The store that lost
 		// its data must not complete a quorum for it.
 		f.pause(now, refillPause)

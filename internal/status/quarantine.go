@@ -65,7 +65,7 @@ func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordR
 }
 
 // addStuckTime accounts for elapsed quarantines that cannot end yet: either an unresponsive store
-// may know higher tokens, or a store serves another set and no quorum votes; see [core.Refill].
+// may know higher tokens, or a store has a configuration mismatch and no quorum votes; see [core.Refill].
 // overdue holds the time since each quarantine elapsed.
 func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 	if e.Set.Nested() {
