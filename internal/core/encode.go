@@ -49,13 +49,13 @@ func (f *Refill) Clone() *Refill {
 func (q *Quorum) Append(b []byte, now clock.Instant) []byte {
 	e := encoder{b: b, now: now}
 	e.num(int64(q.attempt), int64(q.phase), int64(q.failure), int64(q.askedCount), q.maxToken, int64(q.ttl))
-	e.num(int64(q.round.n), flag(q.round.active), flag(q.round.won), int64(q.round.ttl), int64(q.round.readers))
+	e.num(int64(q.round.n), flag(q.round.active), flag(q.round.won), int64(q.round.ttl), int64(q.round.readers), int64(q.failedRounds))
 	e.num(int64(q.mode), flag(q.Promoting()), flag(q.following), int64(q.position), int64(q.basis))
 	if c := q.promotion; c != nil {
 		e.num(int64(c.votes), c.token)
 	}
 	e.num(q.entry.ticket, flag(q.turnsOnly), flag(q.wanted), flag(q.fillDue), int64(q.heldVotes), int64(q.heldVotes&q.goneVotes), flag(q.lateRequest), int64(q.blocking))
-	e.at(q.start, q.until, q.round.start)
+	e.at(q.start, q.until, q.round.start, q.repeatAt())
 	if q.round.active {
 		e.num(q.refusedCounter)
 	}

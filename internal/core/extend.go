@@ -104,6 +104,9 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		q.basis = q.position
 		q.ttl = q.round.ttl
 		q.until = max(q.until, q.roundValidity())
+		q.restoreCallLimit(now)
+		q.checkRound(now) // again, because fewer calls may be awaited now
+		return
 	}
 	if !q.round.won && !q.rulesOutSuccessor(now, possible) {
 		// The outstanding responses cannot complete a quorum even if all succeed (I5).

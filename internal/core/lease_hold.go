@@ -89,6 +89,7 @@ func (l *Lease) extend(now clock.Instant, ttl time.Duration) {
 	if l.undoing() {
 		l.q.Demote(now, ttl) // votes cannot be extended before they all belong to one attempt again
 	} else {
+		l.q.failedRounds = uint8(min(l.failedRounds, maxDoublings))
 		l.q.Extend(now, ttl)
 	}
 	l.trackRound(now)
@@ -136,8 +137,8 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		if every == 0 && l.undoing() {
 			every = l.q.TTL() / 3
 		}
+		l.failedRounds++
 		if every > 0 {
-			l.failedRounds++
 			l.renewAt = now.Add(min(l.pause(l.failedRounds), every/2))
 		}
 		l.answerExtensions(false)

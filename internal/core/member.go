@@ -28,7 +28,8 @@ const (
 	wantDemote
 	wantRepair
 	wantQueue
-	wantStep // after a release, check whether the store is in quarantine
+	wantStep   // after a release, check whether the store is in quarantine
+	wantRepeat // an Extend that already failed in this round
 )
 
 // call describes the request in flight.
@@ -51,7 +52,7 @@ type call struct {
 type inFlight struct {
 	call           call
 	hedgeDelay     time.Duration // delay before the next store is queried; 0 means the call timeout
-	giveUpAt       clock.Instant // stop waiting for a pending vote
+	giveUpAt       clock.Instant // stop waiting for a pending vote, or waiting only for a long Extend: see repeatAt
 	hedgeAt        clock.Instant // when to mark the store as slow and query the next
 	releaseRetryAt clock.Instant // next retry of a pending release
 	releaseUntil   clock.Instant // deadline for release retries

@@ -114,7 +114,7 @@ type Request struct {
 	TTL    time.Duration
 	Floor  int64         // New, Convert, Extend: the token will be at least this; Repair: the token itself
 	Limit  time.Duration // timeout of this call
-	Cut    bool          // Limit is shorter than CallLimit because of the attempt's deadline
+	Cut    bool          // Limit is not CallLimit, but derived from the time that the operation or lease has left
 	MaxTTL time.Duration
 	Set    uint64 // fingerprint of members, strategy and MaxTTL
 	Raise  RaiseOrder

@@ -245,6 +245,7 @@ func (q *Quorum) undoPromotion(now clock.Instant, why Failure) {
 func (q *Quorum) Demote(now clock.Instant, ttl time.Duration) {
 	q.attempt++
 	q.mode, q.phase = Shared, PhaseHeld
+	q.restoreCallLimit(now)
 	q.round = round{n: q.round.n + 1, active: true, start: now, ttl: ttl}
 	for i := range q.members {
 		m := &q.members[i]

@@ -100,6 +100,7 @@ type Quorum struct {
 	turnsOnly    bool  // query only the stores where it is our turn
 	wanted       bool  // the key was recently contended
 	lateRequest  bool  // a request for a new vote of this attempt may still arrive
+	failedRounds uint8 // consecutive failed rounds before the current one; see extendLimit
 
 	previous Previous // how the previous lease ended
 
@@ -174,7 +175,7 @@ func (q *Quorum) Next() clock.Instant {
 	if q.phase == PhaseAsking {
 		at = q.deadline()
 	}
-	at = min(at, q.fillAt())
+	at = min(at, q.fillAt(), q.repeatAt())
 	for i := range q.members {
 		at = min(at, q.members[i].next(q.phase == PhaseAsking))
 	}
@@ -268,6 +269,7 @@ func (q *Quorum) Wake(now clock.Instant) {
 		q.members[i].tick(now)
 	}
 	q.advance(now)
+	q.repeatFailedCalls(now)
 	q.fill(now)
 	for i := range q.members {
 		q.flush(now, i)
@@ -308,9 +310,9 @@ func (q *Quorum) flush(now clock.Instant, i int) {
 	case m.want == wantStep:
 		m.want = wantNothing
 		q.send(now, i, ReadStep, New, q.attempt, 0)
-	case m.want == wantExtend:
-		m.want = wantNothing
+	case m.want == wantExtend, m.want == wantRepeat:
 		q.send(now, i, Extend, New, q.attempt, max(q.maxToken, m.token))
+		m.want = wantNothing
 	case m.want == wantRaise:
 		m.want = wantNothing
 		q.send(now, i, Extend, New, q.attempt, q.refusedCounter+raiseAhead)
@@ -336,6 +338,8 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 		// The timeout is capped at the attempt's remaining time.
 		limit = max(min(limit, q.deadline().Sub(now)), 0)
 		m.giveUpAt = min(m.giveUpAt, now.Add(limit))
+	} else if verb == Extend && m.want != wantRepeat {
+		limit = q.extendLimit(now)
 	}
 	q.seq++
 	m.busy, m.timedOut = true, false
@@ -345,11 +349,14 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 	}
 	m.slow, m.hedgeAt = m.distant, now.Add(min(delay, limit))
 	m.call = call{seq: q.seq, verb: verb, kind: kind, attempt: attempt, round: q.round.n, floor: floor, sent: now, limit: now.Add(limit)}
+	if limit > q.cfg.CallLimit {
+		m.giveUpAt = now.Add(q.cfg.CallLimit) // see repeatAt
+	}
 	if verb == Acquire {
 		m.lastAttempt = max(m.lastAttempt, attempt)
 	}
 	r := q.cfg.Request
-	r.Verb, r.Kind, r.Floor, r.Limit, r.Cut = verb, kind, floor, limit, limit < q.cfg.CallLimit
+	r.Verb, r.Kind, r.Floor, r.Limit, r.Cut = verb, kind, floor, limit, limit != q.cfg.CallLimit
 	r.Key, r.Mode, r.TTL, r.Owner = q.identity.Key, q.mode, q.ttl, Owner{q.identity.ID, attempt}
 	r.Set = q.fingerprint(i)
 	if r.Wait = WaitNone; verb == Acquire && kind == New {

@@ -1,0 +1,83 @@
+package core
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
+
+// maxDoublings keeps the shift in extendLimit from overflowing.
+const maxDoublings = 10
+
+// extendLimit returns the timeout of an Extend for a held lease. It starts at CallLimit and doubles
+// with each failed round, so that stores that have become slow can still renew the lease. Validity
+// is counted from the start of the round (I7), so a longer timeout does not affect safety.
+//
+// A call on a dead connection uses its whole timeout and blocks the next one (I1). The timeout
+// therefore leaves half of the lease's remaining time for further rounds. Beyond four times
+// CallLimit, it also leaves time for a release that has to wait for the call (I2).
+func (q *Quorum) extendLimit(now clock.Instant) time.Duration {
+	limit := q.cfg.CallLimit
+	if !q.retrying() {
+		return limit
+	}
+	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), q.until.Sub(now)/2)
+	return max(limit, min(limit<<q.failedRounds, longest))
+}
+
+// retrying reports whether a round that follows a failed one is undecided.
+func (q *Quorum) retrying() bool { return q.failedRounds > 0 && q.round.active && !q.round.won }
+
+// awaitsLongCall reports whether m has a call in flight whose timeout exceeds CallLimit.
+func (q *Quorum) awaitsLongCall(m *member) bool {
+	return m.busy && !m.timedOut && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit
+}
+
+// repeatAt returns when to call repeatFailedCalls: each time a long call has taken another CallLimit.
+func (q *Quorum) repeatAt() clock.Instant {
+	at := Never
+	if !q.retrying() {
+		return at
+	}
+	for i := range q.members {
+		if m := &q.members[i]; q.awaitsLongCall(m) {
+			at = min(at, m.giveUpAt)
+		}
+	}
+	return at
+}
+
+// repeatFailedCalls repeats the round's requests that ended without a definite outcome, if that is
+// due. Otherwise a long call to a hung store would keep the round from using a store that has
+// recovered. The repeated calls have the usual timeout, so that the round ends.
+func (q *Quorum) repeatFailedCalls(now clock.Instant) {
+	if now < q.repeatAt() {
+		return
+	}
+	for i := range q.members {
+		switch m := &q.members[i]; {
+		case q.awaitsLongCall(m):
+			m.giveUpAt = now.Add(q.cfg.CallLimit)
+		case m.busy || m.want != wantNothing || m.releaseDue || m.outcome != Unknown && m.outcome != Undelivered:
+		case m.vote == granted && m.extendedRound != q.round.n:
+			m.want = wantRepeat
+		case m.vote != granted && m.repairedRound == q.round.n && !m.overtaken:
+			m.want = wantRepair
+		}
+	}
+}
+
+// restoreCallLimit stops waiting for calls beyond CallLimit once the lease no longer depends on
+// them. A hung store then delays the next round or a release no longer than it usually would.
+func (q *Quorum) restoreCallLimit(now clock.Instant) {
+	if q.failedRounds == 0 {
+		return
+	}
+	q.failedRounds = 0
+	for i := range q.members {
+		if m := &q.members[i]; q.awaitsLongCall(m) {
+			m.call.limit = m.call.sent.Add(q.cfg.CallLimit)
+			m.timedOut = now >= m.call.limit
+		}
+	}
+}
