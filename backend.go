@@ -71,6 +71,7 @@ type backend struct {
 	replicas   *replica.Set
 	values     *replica.Worker
 	seenInUse  atomic.Bool // caches a positive result of inUse
+	requested  atomic.Bool // a lease has sent requests, which bind the stores to the set
 }
 
 // newBackend connects a Locker to a set of stores. It performs no I/O and starts no goroutine.
@@ -272,6 +273,9 @@ func watchFunc(s Watcher, r Request) func(context.Context, string, func(waiters.
 // onAnswer is called for every store response. It reports store failures and starts the recovery
 // of a store that is quarantined or missed a membership change.
 func (b *backend) onAnswer(member int, err error, nested []Vote) {
+	if !b.requested.Load() {
+		b.requested.Store(true)
+	}
 	if l := b.locker; l.reports.Observed() {
 		l.reports.storeResponded(l.defaults.clock.Now(), b.set.members[member], &b.health[member], err)
 	}

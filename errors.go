@@ -47,6 +47,11 @@ var (
 	ErrNotHeld = errors.New("quorum: not held")
 )
 
+// ErrNotWritable means that a store is reachable but does not accept writes, for example because it
+// is read-only or out of memory or disk space. The message gives the cause. It describes a single
+// store, as in [StoreStatus] and [Vote].
+var ErrNotWritable = errors.New("quorum: the store does not accept writes")
+
 // Errors returned before any request is sent.
 var (
 	// ErrClosed means that the Locker was closed.

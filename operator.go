@@ -25,10 +25,10 @@ type Status struct {
 	Stores  []StoreStatus // one per server, including those in nested sets
 	// Spare is how many more stores may fail, whichever they are, before locks, values or
 	// [Locker.Once] become unavailable. It is -1 if any of them is unavailable now. A store
-	// counts only if it votes and has all its values. If the key has been held for at least a
-	// second, Spare is also at most the number of failures that its holders survive, for which a
-	// store counts only if it has their votes. Only [Locker.Inspect] sets Spare and the following
-	// fields, for any key.
+	// counts only if it votes, accepts writes and has all its values. If the key has been held for
+	// at least a second, Spare is also at most the number of failures that its holders survive, for
+	// which a store counts only if it has their votes. Only [Locker.Inspect] sets Spare and the
+	// following fields, for any key.
 	Spare int
 	// LocksOnly reports that plain locks can be acquired although Spare is -1, because too few
 	// stores have all their values.
@@ -43,7 +43,12 @@ type StoreStatus struct {
 	Name  string
 	State State
 	Took  time.Duration // response time
-	Err   error         // why the query failed; State is then empty
+	// Err is why the store is unavailable. It matches [ErrNotWritable] if the store does not accept
+	// writes. State is empty unless only the write probe of [Locker.Inspect] failed.
+	Err error
+	// ProbeErr is why this client could not test whether the store accepts writes, usually because
+	// its credentials are read-only. The store still counts as available.
+	ProbeErr error
 	// ValuesErr is why a store that votes cannot serve values and [Locker.Once].
 	ValuesErr error
 	// Restoring reports that this Locker is still copying values to the store.
@@ -66,6 +71,10 @@ func (v Verdict) String() string { return core.NameOf("verdict", v, "unknown", "
 // Inspect queries every store for the holders of a key and for its health. It returns an error
 // only for an invalid key or a nil context; the Status shows which stores did not respond.
 //
+// To test that a store accepts writes, Inspect acquires and releases a reserved key in it. It does
+// not probe a store that is unused or quarantined. If the store rejects the probe with an error
+// that matches [io/fs.ErrPermission], it still counts as available; see [StoreStatus.ProbeErr].
+//
 // Inspect also advances the recovery of stores: it updates those that missed a membership change,
 // ends quarantines that have elapsed, and starts restoring values. It waits for the values at most
 // twice [CallLimit].
@@ -87,6 +96,13 @@ func (b *backend) inspectHealth(ctx context.Context, key string) (*Status, error
 	}
 	if err != nil {
 		return nil, err
+	}
+	probes := b.probeWrites(ctx, func(i int) bool {
+		of := s.Stores[i]
+		return status.Probes(ctx) && (of.Err == nil && !of.State.Quarantine || errors.Is(of.Err, status.ErrNoInspector))
+	})
+	for i, p := range probes {
+		s.Stores[i].Err, s.Stores[i].ProbeErr = cmp.Or(p.failed, s.Stores[i].Err), p.skipped
 	}
 	b.inspectValues(ctx, s)
 	s.Spare, s.LocksOnly = b.evaluator().Spare(summarize(s.Stores))
@@ -174,14 +190,10 @@ func (b *backend) inspect(ctx context.Context, key string, failed []error, enoug
 	return s
 }
 
-// errNoInspector distinguishes a store that does not implement [Inspector] from one whose server
-// was rejected as unsafe. Both errors match [ErrUnsupported].
-var errNoInspector = errors.New("cannot be inspected")
-
 func inspectStore(ctx context.Context, s Store, r Request) (State, error) {
 	inspector, ok := As[Inspector](s)
 	if !ok {
-		return State{}, fmt.Errorf("%w: store %q %w", ErrUnsupported, s.Name(), errNoInspector)
+		return State{}, fmt.Errorf("%w: store %q %w", ErrUnsupported, s.Name(), status.ErrNoInspector)
 	}
 	return inspector.Inspect(ctx, r)
 }
@@ -203,7 +215,7 @@ func summarize(stores []StoreStatus) []status.Store {
 	states := make([]status.Store, len(stores))
 	for i, s := range stores {
 		if s.Err != nil {
-			states[i] = status.Store{Failed: true, Mismatch: errors.Is(s.Err, ErrMismatch), Opaque: errors.Is(s.Err, errNoInspector)}
+			states[i] = status.Store{Failed: true, Mismatch: errors.Is(s.Err, ErrMismatch), Opaque: errors.Is(s.Err, status.ErrNoInspector)}
 			continue
 		}
 		states[i] = status.Store{
@@ -322,7 +334,7 @@ func (b *backend) listStore(ctx context.Context, s Store, search *status.Search[
 	r := Request{Limit: b.locker.defaults.releaseLimit} // longer than the call timeout, because some stores return all keys in one page
 	return search.Walk(ctx, func(from string) ([]string, string, error) {
 		page, err := fanout.One(ctx, r.Limit, storeAdapter{s}, func(ctx context.Context) (Page, error) { return lister.List(ctx, r, from) })
-		return page.Names, page.Next, err
+		return slices.DeleteFunc(slices.Clone(page.Names), func(key string) bool { return key == probeKey }), page.Next, err
 	})
 }
 
@@ -333,10 +345,11 @@ func storeErrors(stores []StoreStatus) (errs []error) {
 	return errs
 }
 
-// Check verifies the availability and identity of every store. Its error matches:
+// Check verifies the availability and identity of every store, and probes writes like
+// [Locker.Inspect]. Its error matches:
 //
 //   - [ErrMismatch] if a store is configured for different members, strategy or MaxTTL
-//   - [ErrNoQuorum] if the stores that respond and vote do not form a quorum
+//   - [ErrNoQuorum] if the stores that vote and accept writes do not form a quorum
 //   - [ErrInvalidOption] if two members are the same server; the message names them
 //
 // It also emits an [EventAdvice] for each failure domain that can form or block a quorum; see
@@ -371,7 +384,7 @@ func (b *backend) check(ctx context.Context) error {
 	return e.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return votes[i].Err }))
 }
 
-// checkVotes reads every store's record and reports, as a Vote, whether the store can vote now.
+// checkVotes reports, as a Vote, whether each store can vote now.
 func (b *backend) checkVotes(ctx context.Context) []Vote {
 	leaves := b.set.leaves
 	replies := fanout.All(ctx, b.queryLimit(), b.recovery.Stores, func(ctx context.Context, m recovery.Store) (core.Answer, error) {
@@ -388,6 +401,11 @@ func (b *backend) checkVotes(ctx context.Context) []Vote {
 		servers[i] = a.Value.Server
 		if err := findDuplicate(leaves, servers, i); err != nil {
 			votes[i].Outcome, votes[i].Err = OutcomeTwin, err
+		}
+	}
+	for i, p := range b.probeWrites(ctx, func(i int) bool { return votes[i].Outcome == OutcomeGranted }) {
+		if p.failed != nil {
+			votes[i].Outcome, votes[i].Err = OutcomeOf(p.failed), p.failed
 		}
 	}
 	return votes
@@ -407,6 +425,10 @@ var errDuplicateServers error = &specificError{"two members are the same server"
 // Otherwise Init waits until a quorum votes or ctx is canceled. That takes about MaxTTL for a
 // new set with an unreachable minority, and up to twice as long for a set that was in use.
 // Init fails after slightly more than MaxTTL if fewer than a quorum of stores respond.
+//
+// Init does not wait for a store that is unusable as configured, such as a Redis server that may
+// evict keys or a server that rejects the credentials. It fails immediately if the set is new, or
+// if the other stores cannot form a quorum.
 //
 // Servers that all lost their data at the same time look new. Do not call Init within MaxTTL
 // of such a loss: a lock that is still held could get a second holder. That holder's fencing
@@ -442,6 +464,10 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 			failed.reasons[0], failed.Votes = ErrMismatch, latest // waiting cannot resolve a mismatch
 			return failed
 		}
+		if b.needsOperator(s) {
+			failed.reasons[0], failed.Votes = errUnusableStores, latest
+			return failed
+		}
 		left := b.initLimit(latest) - time.Since(begin)
 		if left <= 0 || b != b.locker.backend() {
 			return failed
@@ -455,6 +481,19 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 			return failed.interrupted(ctx.Err(), b.set.isOutage(func(i int) error { return votes[i].Err }))
 		}
 	}
+}
+
+// errUnusableStores is the [ErrNoQuorum] of an Init that waiting would not help.
+var errUnusableStores error = &specificError{"stores are unusable as configured", ErrNoQuorum}
+
+// needsOperator reports whether stores that are unusable as configured prevent a quorum, or the
+// initialization of a new set. In a set that was in use, the others may still recover without them.
+func (b *backend) needsOperator(s *recovery.Survey) bool {
+	unusable := func(r recovery.Record) bool {
+		return errors.Is(r.Err, ErrUnsupported) || errors.Is(r.Err, ErrInvalidOption) || errors.Is(r.Err, ErrInvalidTTL) || isDenied(r.Err)
+	}
+	return !b.set.shape.IsQuorum(func(i int) bool { return !unusable(s.Records[i]) }) ||
+		s.Quarantined && len(s.Used) == 0 && slices.ContainsFunc(s.Records, unusable)
 }
 
 // initLimit returns how long Init waits in total. If a quorum responds, the wait covers the

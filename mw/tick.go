@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/status"
 )
 
 // outageLimit is how long a tick waits for unavailable stores. It allows for the quarantine after
@@ -55,13 +56,13 @@ const clockError = 10 * time.Second
 // earlierHolder describes the holder of key if it acquired the lock before the given time, and
 // otherwise returns "".
 func earlierHolder(ctx context.Context, locks *quorum.Locker, key string, before time.Time) string {
-	status, err := locks.Inspect(ctx, key)
-	if err != nil || status.Verdict != quorum.VerdictHeld {
+	found, err := locks.Inspect(status.WithoutProbe(ctx), key)
+	if err != nil || found.Verdict != quorum.VerdictHeld {
 		return ""
 	}
-	for _, store := range status.Stores {
+	for _, store := range found.Stores {
 		for _, h := range store.State.Holders {
-			if h.Owner == status.Owner && h.Since.Before(before) {
+			if h.Owner == found.Owner && h.Since.Before(before) {
 				return "held by " + h.Label
 			}
 		}

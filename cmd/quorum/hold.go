@@ -25,6 +25,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	inspection "github.com/quorumlock/quorum/internal/status"
 )
 
 // newHold returns the hidden subcommand that holds the lock while quorum run runs the child
@@ -152,7 +153,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 			"the command was not started", key, left, timing.Margin)}
 	}
 	if !r.quiet {
-		s.background.Go(func() { s.reportDegraded(ctx) }) // ends when the store calls return or time out; close waits for it
+		s.background.Go(func() { s.reportDegraded(inspection.WithoutProbe(ctx)) }) // ends when the store calls return or time out; close waits for it
 	}
 	reported := false
 	supervisor := &job.Supervisor{Lease: held, Margin: timing.Margin, Grace: timing.Grace, Shorten: watcher.shorten}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	inspection "github.com/quorumlock/quorum/internal/status"
 )
 
 func newStatus() *cobra.Command {
@@ -143,7 +144,7 @@ type slots struct {
 
 // slots inspects the lock that all slot holders share. See [quorum.Slots].
 func (s *session) slots(ctx context.Context, key string) (used slots) {
-	status, err := s.Inspect(ctx, key+"#slots")
+	status, err := s.Inspect(inspection.WithoutProbe(ctx), key+"#slots")
 	if err != nil {
 		return slots{} // the key is too long to have slots
 	}
@@ -289,7 +290,7 @@ func (s *session) leastSpare(ctx context.Context, overall *quorum.Status, list *
 		if overall.Spare <= 0 || !view.LacksVotes(listed) {
 			continue
 		}
-		status, err := s.Inspect(ctx, listed.Key)
+		status, err := s.Inspect(inspection.WithoutProbe(ctx), listed.Key)
 		if err != nil || ctx.Err() != nil {
 			break
 		}

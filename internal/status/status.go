@@ -3,12 +3,17 @@
 package status
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/topology"
 )
+
+// ErrNoInspector distinguishes a store that does not support inspection from one whose server was
+// rejected as unsafe. The errors of both match quorum.ErrUnsupported.
+var ErrNoInspector = errors.New("cannot be inspected")
 
 // Store is what one leaf of a set reported. If Failed is set, it has no holder and no quarantine.
 type Store struct {

@@ -258,7 +258,7 @@ func TestCompletedJobsSurviveTheDocumentedRollingRestart(t *testing.T) {
 }
 
 func TestShortLivedClientsResumeValueRecovery(t *testing.T) {
-	const jobs = 600
+	const jobs = 900
 	for name, use := range map[string]func(*testing.T, *quorum.Locker){
 		"status":        func(t *testing.T, l *quorum.Locker) { _, _ = l.Inspect(t.Context(), "k") },
 		"plain lock":    func(t *testing.T, l *quorum.Locker) { must(t, l, "k") },

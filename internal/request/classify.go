@@ -1,0 +1,16 @@
+package request
+
+// Classify returns an error that has the message of err and also matches kind, such as
+// quorum.ErrNotWritable or fs.ErrPermission. It returns err if kind is nil.
+func Classify(err, kind error) error {
+	if kind == nil {
+		return err
+	}
+	return &classified{err, kind}
+}
+
+type classified struct{ err, kind error }
+
+func (e *classified) Error() string        { return e.err.Error() }
+func (e *classified) Unwrap() error        { return e.err }
+func (e *classified) Is(target error) bool { return target == e.kind }

@@ -1,0 +1,161 @@
+package quorum
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/fanout"
+)
+
+// A server that is out of memory or disk space still serves reads, and Redis even accepts renewals
+// and values. Only an acquisition shows whether a store can vote, so the write probe acquires and
+// releases a reserved key. It addresses each store separately and is not a lease: it emits no
+// events, starts no recovery, and its token is never used.
+const (
+	// probeKey is the same for all clients, so that a store keeps at most one counter for it. The
+	// suffix hides it from quorum list of earlier releases.
+	probeKey   = "#write-probe" + countSuffix
+	probeLabel = "write probe "
+)
+
+// probeResult is the result of probing one store. It is zero if the store accepts writes, or if it
+// is unused, quarantined or serves another set, which are reported by other means.
+type probeResult struct {
+	failed  error // why the store does not count as available
+	skipped error // why this client cannot use probeKey, which says nothing about other keys or clients
+}
+
+// probeWrites probes the selected leaves concurrently and returns one result for each leaf.
+func (b *backend) probeWrites(ctx context.Context, selected func(leaf int) bool) []probeResult {
+	results := make([]probeResult, len(b.set.leaves))
+	var all sync.WaitGroup
+	for i, s := range b.set.leaves {
+		if selected(i) {
+			all.Go(func() { results[i] = classifyProbe(b.probeStore(ctx, s)) }) // ends with its calls, which have timeouts
+		}
+	}
+	all.Wait()
+	return results
+}
+
+func classifyProbe(err error) probeResult {
+	switch o := OutcomeOf(err); {
+	case o != OutcomeUnknown && o != OutcomeUndelivered:
+		return probeResult{}
+	case isDenied(err), errors.Is(err, ErrInvalidKey):
+		return probeResult{skipped: err}
+	}
+	return probeResult{failed: err}
+}
+
+// isDenied reports whether a server rejected this client's credentials or their permissions. An
+// error of the operating system, as from a file store or a firewall, does not qualify.
+func isDenied(err error) bool {
+	_, local := errors.AsType[syscall.Errno](err)
+	return errors.Is(err, fs.ErrPermission) && !local
+}
+
+// probeStore acquires and releases probeKey, unless that would bind the store to this set.
+func (b *backend) probeStore(ctx context.Context, s Store) error {
+	if bound, err := b.isBound(ctx, s); !bound {
+		return err
+	}
+	r := b.request(probeKey)
+	_, _ = rand.Read(r.Owner.ID[:]) // never fails
+	r.TTL, r.Label = min(max(r.Limit, s.Limits().MinTTL), b.maxTTL), probeLabel+r.Owner.Digest()
+	p := writeProbe{store: s, request: r}
+	defer p.release(ctx)
+	err := p.run(ctx)
+	if err == nil || errors.Is(err, ErrNotWritable) || errors.Is(err, fanout.ErrPending) {
+		return err
+	}
+	return &notWritableError{err}
+}
+
+// isBound reports whether a store is known to serve this set. A store that cannot report its set
+// does if it had to be initialized, or if this Locker has sent it requests anyway.
+func (b *backend) isBound(ctx context.Context, s Store) (bool, error) {
+	m, ok := As[Membership](s)
+	if !ok {
+		return s.Limits().Forgets || b.requested.Load(), nil
+	}
+	r := b.request("")
+	sets, err := fanout.One(ctx, r.Limit, storeAdapter{s}, func(ctx context.Context) ([]Fingerprint, error) { return m.Serves(ctx, r) })
+	return err == nil && slices.Contains(sets, b.fingerprint), err
+}
+
+// writeProbe is one probe of one store.
+type writeProbe struct {
+	store   Store
+	request Request
+	mayHold bool // the store may have a vote for the probe
+}
+
+// run returns nil once the store has granted probeKey. A rejection in favor of another client's
+// probe proves nothing, because it needs no write. A change of holder does, so concurrent probes
+// need not take turns.
+func (p *writeProbe) run(ctx context.Context) error {
+	holder, err := p.acquire(ctx, KindNew)
+	for _, fraction := range []time.Duration{16, 8, 4, 2} {
+		if !errors.Is(err, ErrHeld) {
+			return err
+		}
+		select {
+		case <-time.After(p.request.Limit / fraction):
+		case <-ctx.Done():
+			return fanout.ErrPending
+		}
+		previous := holder
+		if holder, err = p.acquire(ctx, KindNew); errors.Is(err, ErrHeld) && holder != previous {
+			return nil
+		}
+	}
+	// The other probe was abandoned. Some stores keep its vote for long; see Limits.Observe.
+	if errors.Is(err, ErrHeld) && strings.HasPrefix(holder, probeLabel) {
+		_, err = p.acquire(ctx, KindForce)
+	}
+	return err
+}
+
+// acquire makes one attempt. If another owner holds the key, it returns that owner's label.
+func (p *writeProbe) acquire(ctx context.Context, kind Kind) (holder string, err error) {
+	p.request.Owner.Attempt++
+	r := p.request
+	r.Kind = kind
+	_, err = fanout.One(ctx, r.Limit, storeAdapter{p.store}, func(ctx context.Context) (Grant, error) { return p.store.Acquire(ctx, r) })
+	clean := OutcomeOf(err) == OutcomeUndelivered
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		holder, clean = refused.Label, refused.Clean
+	}
+	p.mayHold = p.mayHold || !clean
+	return holder, err
+}
+
+// release removes the probe's vote. If ctx is done, the call continues in the background until its
+// timeout. A vote that remains blocks no lock, so it needs neither a retry nor a tombstone.
+func (p *writeProbe) release(ctx context.Context) {
+	if !p.mayHold {
+		return
+	}
+	r := p.request
+	_, _ = fanout.One(ctx, r.Limit, storeAdapter{p.store}, func(ctx context.Context) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.Limit)
+		defer cancel()
+		return struct{}{}, p.store.Release(ctx, r)
+	})
+}
+
+// notWritableError is the error of a store that responded to a read but failed the write probe.
+type notWritableError struct{ err error }
+
+func (e *notWritableError) Error() string        { return fmt.Sprintf("write probe failed: %v", e.err) }
+func (e *notWritableError) Unwrap() error        { return e.err }
+func (e *notWritableError) Is(target error) bool { return target == ErrNotWritable }
