@@ -137,11 +137,12 @@ func (l *Locker) watchHolder(ctx context.Context, key string, changed func(label
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last, known := "", false
-	for {
+	for !l.isClosed() {
 		label, err := l.leaderLabel(ctx, key)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case l.isClosed():
 		case errors.Is(err, ErrNoQuorum): // may be transient
 		case err != nil && !errors.Is(err, ErrNotHeld):
 			return err
@@ -154,9 +155,9 @@ func (l *Locker) watchHolder(ctx context.Context, key string, changed func(label
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.leases.Closing:
-			return l.backend().opError("watch", key, ErrClosed)
 		}
 	}
+	return l.backend().opError("watch", key, ErrClosed)
 }
 
 // leaderLabel returns the label of the writer that holds key. Errors are those of Leader.

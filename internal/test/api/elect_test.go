@@ -257,3 +257,24 @@ func TestElectExpectsHeartbeatsOnlyWhileTheFunctionRuns(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchLeaderReportsNothingAfterClose(t *testing.T) {
+	for range 20 { // the next poll is due when the watch notices Close, and either could win
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			l := b.locker()
+			err := l.WatchLeader(t.Context(), "k", func(leader string) {
+				if leader != "" {
+					t.Fatalf("%s was reported after Close", leader)
+				}
+				must(t, b.locker(), "k")
+				if err := l.Close(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * time.Second)
+			})
+			if !errors.Is(err, quorum.ErrClosed) {
+				t.Fatalf("got %v, want ErrClosed", err)
+			}
+		})
+	}
+}
