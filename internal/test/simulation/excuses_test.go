@@ -87,6 +87,8 @@ var (
 		"LostQuorum means that too few stores still have a record of the lease")
 	excuseStrayVotes = permit("stray votes", "docs/safety.md",
 		"If a holder crashes, or a failed acquisition cannot be rolled back, the votes that remain in the stores expire with the TTL.")
+	excuseCrashedWaiter = permit("crashed waiter", "docs/waiting.md",
+		"A single attempt, such as TryAcquire, never overtakes a waiter, so it returns ErrHeld until each unresponsive waiter has missed its turn.")
 	excuseUnacknowledged = permit("unacknowledged release", "docs/errors.md",
 		"returns an error if any store fails to acknowledge a release")
 	excuseResumeTooLate = permit("late Resume", "handover.go",
@@ -102,8 +104,8 @@ var (
 	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
 		"A store that has missed a stage counts as unavailable until it is up to date.")
 	excuseStageLost = permit("lost stage", "docs/operations.md",
-		"If the stores that keep their data and are up to date are too few to form a quorum during a change, the stage may be lost, "+
-			"and clients can receive ErrMismatch until you run the command again.")
+		"If the stores that keep their data and are up to date are too few to form a quorum during a change, the stage may be lost. "+
+			"Until you run the command again, clients can then lose their leases, and their calls can wait or fail with ErrMismatch or ErrNoQuorum.")
 	excuseBetweenStages = permit("recovery between two stages", "docs/operations.md",
 		"While a store is recovering from data loss, operations can fail with ErrNoQuorum in the moment when only some of the other stores have entered a stage.")
 	excuseInterruptedRaise = permit("interrupted raise", "docs/operations.md",
@@ -123,6 +125,10 @@ var (
 		"You can abandon a change until it begins to enter opened.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/operations.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
+	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/operations.md",
+		"To advance to the next stage, the command must reach a quorum of both the old and the new set.")
+	excuseStoreLeftBehind = permit("store left behind", "docs/operations.md",
+		"The command reports any unreachable stores, which are brought up to date when they return.")
 	excuseUnknownStage = permit("edit at an unknown stage", "docs/configuration.md",
 		"If your edit to the file is not safe at that stage, Reload returns an error and changes nothing.")
 )

@@ -70,7 +70,9 @@ func TestSimulation(t *testing.T) {
 				break
 			}
 		}
-		summary.add(seed, s)
+		if summary.add(seed, s); len(s.failures) > 0 {
+			t.Logf("seed %d: %s %.500s", seed, s.failures[0].class, s.failures[0].detail) // a long run may be interrupted
+		}
 	}
 	summary.report(t)
 }

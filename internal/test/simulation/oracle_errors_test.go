@@ -14,6 +14,7 @@ import (
 const (
 	callLimit       = time.Second // the longest timeout of a request
 	releaseLimit    = 5 * time.Second
+	queueEntryLimit = time.Minute
 	readingInterval = time.Second         // between two readings of the stage
 	noticeLimit     = 3 * readingInterval // until a follower with a quorum has noticed a stage
 )
@@ -237,9 +238,17 @@ func (op *operation) explainHeld() (e *excuse) {
 			e = excuseStrayVotes // of its own earlier acquisitions, which are separate owners
 		case s.timeline.readded(window.since(2 * s.longestMaxTTL())):
 			e = excuseRemovedStore
+		case s.history.anyCall(window.since(queueEntryLimit), func(o *call) bool { return competes(o) && s.mayRemainQueued(o) }):
+			e = excuseCrashedWaiter
 		}
 	})
 	return e
+}
+
+// mayRemainQueued reports whether a fault may have kept a call from leaving the wait queues. It
+// requires history.mu.
+func (s *simulation) mayRemainQueued(k *call) bool {
+	return !k.acquired && s.timeline.affected(k.client.process, span{k.to, k.to}.since(lateLimit), anyEffect) != 0
 }
 
 // withStrayVotes extends window by the life of the votes that a fault may have left behind.
@@ -369,7 +378,9 @@ func (s *simulation) judgeConfiguration(c *client, action string, begin time.Dur
 // judgeChange judges the result and the duration of an operator's command.
 func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, stage quorum.ChangeStage, begin time.Duration,
 	report *quorum.ChangeReport, err error) {
-	disturbed := s.timeline.disturbed(s.from(begin).since(p.lateLimit))
+	window := s.from(begin).since(p.lateLimit)
+	e := cmp.Or(excuseChangeNeedsQuorum.when(s.timeline.lackedQuorum(p, window)),
+		excuseChangeRepeated.when(s.timeline.affected(p, window, recovering) != 0))
 	switch {
 	case errors.Is(err, quorum.ErrMismatch) && s.timeline.affected(nil, s.instant(), stageLost) != 0:
 		s.strand(excuseStageUnrecoverable)
@@ -381,9 +392,11 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 		s.fail("error/Change/wrong stage", "%v to %v: %v", p, stage, report)
 	case err != nil && ctx.Err() != nil:
 		s.excuse(excuseCanceled)
+	case err != nil && reached(report, stage):
+		s.require("error/Change/store left behind", excuseStoreLeftBehind.when(s.timeline.affected(p, window, unavailable) != 0), "%v to %v: %v", p, stage, err)
 	case err != nil:
-		s.require("error/Change", excuseChangeRepeated.when(disturbed), "%v to %v: %v", p, stage, err)
+		s.require("error/Change", e, "%v to %v: %v", p, stage, err)
 	case s.now()-begin > max(c.from.maxTTL, c.to.maxTTL)+15*time.Second:
-		s.require("stall/Change", excuseChangeRepeated.when(disturbed), "%v to %v since %v", p, stage, begin)
+		s.require("stall/Change", e, "%v to %v since %v", p, stage, begin)
 	}
 }
