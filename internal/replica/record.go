@@ -21,8 +21,9 @@ const (
 // clients' wall clocks.
 type record struct {
 	progress
-	LostAt   time.Time `json:"lost_at,omitzero"`   // when the store was last restored from too few others
-	RaisedAt time.Time `json:"raised_at,omitzero"` // see Set.KeepComplete
+	LostAt   time.Time  `json:"lost_at,omitzero"`   // when the store was last restored from too few others
+	RaisedAt time.Time  `json:"raised_at,omitzero"` // see Set.KeepComplete
+	Check    emptyCheck `json:"empty_check,omitzero"`
 }
 
 // progress is valid only for the epoch with its Base.

@@ -55,6 +55,7 @@ func (s *Set) restore(ctx context.Context, stop func() bool) error {
 	for _, i := range v.filter(v.complete) {
 		s.noQuorum.Delete(i)
 	}
+	s.checkEmpty(ctx, v)
 	r := &restoration{Set: s, states: v, targets: v.filter(v.pending)}
 	if len(r.targets) == 0 {
 		s.blocked.Store(false)
@@ -253,6 +254,8 @@ func (r *restoration) loss(ctx context.Context, found bool) error {
 	switch {
 	case slices.ContainsFunc(r.targets, raised) && r.covers(r.writers, func(i int) bool { return v.complete(i) || raised(i) }):
 		return nil
+	case !found && r.covers(r.writers, v.missesNothing):
+		return nil
 	case !found && slices.ContainsFunc(v.filter(v.responded), r.hadNoQuorum):
 		return errNothingLeft
 	case !found || len(r.Stores) == 1: // a single store that still has values was merely restarted
@@ -277,6 +280,10 @@ func (s *Set) markComplete(ctx context.Context, v survey, targets []int) {
 		if err := s.checkEpoch(ctx, i, v[i].Epoch); err != nil || v[i].complete {
 			return err
 		}
-		return s.Stores[i].MarkComplete(ctx, v[i].Base)
+		err := s.Stores[i].MarkComplete(ctx, v[i].Base)
+		if err == nil {
+			s.clearEmptyCheck(ctx, i, v[i])
+		}
+		return err
 	})
 }

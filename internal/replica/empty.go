@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"context"
+	"slices"
+)
+
+// emptyCheck records whether the set had any values when a store was found in quarantine.
+//
+// A quarantine ends only when a client is running. With infrequent clients, such as cron jobs, the
+// next server of a rolling restart can therefore lose its data before the previous one is complete.
+// The remaining stores then do not cover the set, and cannot prove that it had no values. This
+// record can. It only suppresses the report of a loss, and never makes a store complete.
+type emptyCheck struct {
+	Server string `json:"server"` // a digest of Epoch.Server, because a restart can bring back an old record
+	Empty  bool   `json:"empty,omitempty"`
+}
+
+func (v survey) checked(i int) bool {
+	return v.responded(i) && v[i].record.Check.Server == digest(v[i].Server)
+}
+
+// missesNothing reports whether a store has every write that it acknowledged. An incomplete store
+// acknowledges none, so that also holds if there were no values when it became incomplete.
+func (v survey) missesNothing(i int) bool {
+	return v.complete(i) || v.checked(i) && v[i].record.Check.Empty
+}
+
+// checkEmpty saves an [emptyCheck] in the quarantined stores that have none. If it fails, the only
+// consequence is that a loss may be reported although there were no values.
+func (s *Set) checkEmpty(ctx context.Context, states survey) {
+	v := slices.Clone(states)
+	unchecked := v.filter(func(i int) bool { return v.responded(i) && v[i].Quarantined && !v.checked(i) })
+	if len(unchecked) == 0 || !s.covers(s.Quorum, v.missesNothing) {
+		return
+	}
+	empty := true
+	for r := (round{}); empty && !r.last; {
+		r = s.listRound(ctx, v, v.filter(v.voting), r.next)
+		empty = !slices.ContainsFunc(r.keys, isUserKey)
+	}
+	if empty && !s.covers(s.WriteQuorum(ctx), v.missesNothing) {
+		return
+	}
+	v.each(unchecked, func(i int) error {
+		_, err := updateRecord(ctx, s.Stores[i], func(rec *record) error {
+			rec.Check = emptyCheck{Server: digest(v[i].Server), Empty: empty}
+			return s.checkEpoch(ctx, i, v[i].Epoch)
+		})
+		return err
+	})
+}
+
+// clearEmptyCheck removes the check of a store that has become complete, so that it is not applied
+// to a later quarantine.
+func (s *Set) clearEmptyCheck(ctx context.Context, i int, st state) {
+	if st.record.Check != (emptyCheck{}) {
+		_, _ = updateRecord(ctx, s.Stores[i], func(rec *record) error {
+			rec.Check = emptyCheck{}
+			return nil
+		})
+	}
+}
