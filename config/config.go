@@ -112,8 +112,8 @@ func unknownResource(name string, known []string) error {
 			storesVariable, machinestores.File)
 	}
 	err := fmt.Errorf("%w: resource %q is not configured (available: %s)", quorum.ErrInvalidOption, name, strings.Join(known, ", "))
-	if name == Default && slices.Contains(known, "store") {
-		return fmt.Errorf("%w; did you mean \"stores\" instead of \"store\"?", err)
+	if i := slices.IndexFunc(known, func(other string) bool { return machinestores.SimilarSetting(other) == "stores" }); name == Default && i >= 0 {
+		return fmt.Errorf("%w; did you mean \"stores\" instead of %q?", err, known[i])
 	}
 	if name == Default {
 		return fmt.Errorf("%w; to configure it, add a top-level stores setting", err)

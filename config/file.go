@@ -2,7 +2,6 @@ package config
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -94,14 +93,9 @@ func (f *file) parseYAML(text []byte) error {
 func (f *file) findLines(mapping *yaml.Node, parent string) error {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], mapping.Content[i+1]
-		at := [2]string{key.Value}
-		if parent != "" {
-			at = [2]string{parent, key.Value}
+		if err := f.addLine(parent, key.Value, key.Line); err != nil {
+			return err
 		}
-		if before := f.lines[at]; before > 0 {
-			return fileError(fmt.Sprintf("duplicate key %s on lines %d and %d", strings.Trim(parent+"."+key.Value, "."), before, key.Line))
-		}
-		f.lines[at] = key.Line
 		if value.Kind == yaml.MappingNode && parent == "" {
 			if err := f.findLines(value, key.Value); err != nil {
 				return err
@@ -111,15 +105,17 @@ func (f *file) findLines(mapping *yaml.Node, parent string) error {
 	return nil
 }
 
-func (f *file) parseJSON(text []byte) error {
-	if err := json.Unmarshal(text, &f.values); err != nil {
-		return err
+// addLine records the line number of a key. parent is empty at the top level.
+func (f *file) addLine(parent, key string, line int) error {
+	at := [2]string{key}
+	if parent != "" {
+		at = [2]string{parent, key}
 	}
-	var document yaml.Node // JSON is valid YAML, and the YAML parser reports line numbers
-	if err := yaml.Unmarshal(text, &document); err != nil || len(document.Content) == 0 {
-		return err
+	if before := f.lines[at]; before > 0 {
+		return fileError(fmt.Sprintf("duplicate key %s on lines %d and %d", strings.Trim(parent+"."+key, "."), before, line))
 	}
-	return f.findLines(document.Content[0], "")
+	f.lines[at] = line
+	return nil
 }
 
 func (f *file) parseTOML(text []byte) error {
@@ -162,24 +158,16 @@ func redactParseError(text []byte, err error) error {
 	}
 	where := ""
 	var position interface{ Position() (row, column int) } // implemented by TOML errors
-	syntax := (*json.SyntaxError)(nil)
-	wrongType := (*json.UnmarshalTypeError)(nil)
 	switch line := lineNumber.FindString(err.Error()); {
 	case line != "":
 		where = " near " + line
 	case errors.As(err, &position):
 		row, _ := position.Position()
 		where = fmt.Sprintf(" near line %d", row)
-	case errors.As(err, &syntax) && syntax.Offset <= int64(len(text)):
-		where = fmt.Sprintf(" near line %d", 1+bytes.Count(text[:syntax.Offset], []byte("\n")))
-	case errors.As(err, &wrongType):
-		return fileError("expected a JSON object; wrap a list of stores in {\"stores\": ...}")
 	}
 	switch yaml := strings.HasPrefix(err.Error(), "yaml:"); {
 	case bytes.Contains(text, []byte("```")):
 		where += "; remove the Markdown code fences (```)"
-	case syntax != nil:
-		where += "; JSON does not allow comments or trailing commas"
 	case yaml && tabIndent.Match(text):
 		where += "; YAML must be indented with spaces, not tabs"
 	case yaml && unquotedQuery.Match(text):

@@ -37,6 +37,9 @@ func Read(path, resource string, environ []string) (s *Settings, unread []string
 		return nil, nil, unknown
 	}
 	s = newSettings()
+	for _, name := range sortedKeys(all) {
+		s.addWarning(all[name].suspicion)
+	}
 	s.useSet(systemSet(environ, path != ""))
 	if s.from["stores"] != "" || s.storesErr != nil {
 		return s, unread, nil
@@ -88,6 +91,7 @@ func read(path string, environ []string) (map[string]*Settings, []string, error)
 		return nil, nil, err
 	}
 	useCommonStores(all, environ, explicit)
+	f.addWarnings(all)
 	return all, unread, nil
 }
 
@@ -134,7 +138,8 @@ func (f *file) resources() (map[string]*Settings, error) {
 		case isWord(value) && fieldNamed(name) != "":
 			err = fmt.Errorf("%w: %s: move %s into the %q resource", quorum.ErrInvalidOption, place, name, Default)
 		case isWord(value):
-			err = fmt.Errorf("%w: %s: unknown setting %q; if it is a resource, its value must be a DSN such as redis://host:6379", quorum.ErrInvalidOption, place, name)
+			err = fmt.Errorf("%w: %s: unknown setting %q; %s", quorum.ErrInvalidOption, place, name,
+				suggestion(name, "if it is a resource, its value must be a DSN such as redis://host:6379"))
 		default: // the short form, which only lists the stores
 			err = add(name, "stores", value, place)
 		}
@@ -150,8 +155,8 @@ func (f *file) addTable(name string, table map[string]any, add func(name, field 
 	for _, key := range sortedKeys(table) {
 		field, place := fieldNamed(key), f.place(name, key)
 		if field == "" {
-			return fmt.Errorf("%w: %s: resource %q has an unknown setting %q; valid settings are %s", quorum.ErrInvalidOption, place, name, key,
-				strings.Join(sortedKeys(fields), ", "))
+			return fmt.Errorf("%w: %s: resource %q has an unknown setting %q; %s", quorum.ErrInvalidOption, place, name, key,
+				suggestion(key, "valid settings are "+strings.Join(sortedKeys(fields), ", ")))
 		}
 		if err := add(name, field, table[key], place); err != nil {
 			return err
@@ -163,7 +168,7 @@ func (f *file) addTable(name string, table map[string]any, add func(name, field 
 // isWord reports whether v is a string that cannot be a DSN.
 func isWord(v any) bool {
 	text, ok := v.(string)
-	return ok && !strings.Contains(text, ":") && strings.TrimSpace(text) != machinestores.Local
+	return ok && !strings.Contains(text, ":") && !strings.EqualFold(strings.TrimSpace(text), machinestores.Local)
 }
 
 // topLevelField returns the field that a top-level key sets, or "" if the key names a resource. A

@@ -30,6 +30,9 @@ type Settings struct {
 	inFlight                                                                 int
 
 	from map[string]string // the source of each setting that is not a default
+
+	suspicion string   // the warning about the name of this resource, if any
+	warnings  []string // the suspicions about the other resources
 }
 
 // newSettings returns the defaults, which are those of package quorum.

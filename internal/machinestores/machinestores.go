@@ -30,7 +30,7 @@ const Local = "local"
 
 // Expand returns the DSN of the local directory if text is [Local], and otherwise text unchanged.
 func Expand(text string) (dsn string, err error) {
-	if text != Local {
+	if !strings.EqualFold(text, Local) {
 		return text, nil
 	}
 	directory, err := defaultDirectory()

@@ -1,0 +1,50 @@
+package config_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorum/config"
+)
+
+func TestJSONEscapesAndLayoutsAreAccepted(t *testing.T) {
+	want := settingsOf(t, write(t, "locks.yaml", "stores: [memory://a]\nlabel: \"\U0001F600\"\n"), "default")
+	for _, text := range []string{
+		`{"stores":["memory:\/\/a"],"label":"\ud83d\ude00"}`,
+		"\ufeff\r\n\t{\"stores\"\r\n:\t[\"memory://a\"], \"\\u006cabel\": \"\U0001F600\"}\r\n",
+		`{"default": {"stores": "memory:\/\/a", "label": "\uD83D\uDE00"}}`,
+	} {
+		if got := settingsOf(t, write(t, "locks.json", text), "default"); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestJSONErrorsNameTheirCause(t *testing.T) {
+	for text, want := range map[string]string{
+		" \n":                                     "the file is empty",
+		"{\n\"drift_rate\": NaN}":                 "line 2; JSON does not allow NaN or Infinity",
+		`{"drift_rate": -Infinity}`:               "NaN or Infinity",
+		`{"drift_rate": 1e999}`:                   "line 1 is out of range",
+		"{\"ttl\": \"3s\",\n}":                    "line 2; JSON does not allow trailing commas",
+		"{\"ttl\": \"3s\" // secret\n}":           "JSON does not allow comments",
+		"{\"ttl\": \"3s\"\n\"wait\": 0}":          "line 2; check for a missing or extra comma",
+		"{\"stores\": [\"redis://:secret@h\"]\n":  "the file ends early",
+		"{\"stores\": \"redis://:secret@h,\n}":    "line 1; a string must end on its line",
+		`{"stores": "redis://:sec\qret@h"}`:       "invalid escape sequence",
+		`{'stores': 'redis://:secret@h'}`:         "straight double quotes",
+		"{\"stores\": \u201csecret\u201d}":        "straight double quotes",
+		`{"ttl": 30s}`:                            "durations need straight double quotes",
+		`{"shared": True}`:                        "lowercase",
+		`{"ttl": "3s"} {}`:                        "after the end",
+		"```json\n{}\n```":                        "code fences",
+		"{\"a\": {\n\"ttl\": 0,\n\"ttl\": 0}}":    "duplicate key a.ttl on lines 2 and 3",
+		"{\"a\": \"\\/:\",\n\"b\": {\n\"x\": 0}}": `line 3: resource "b" has an unknown setting "x"`,
+	} {
+		_, _, err := config.Read(write(t, "locks.json", text), "default", nil)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+}
