@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -10,15 +12,18 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/config"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
 func newConfig() *cobra.Command {
 	var stores storeFlags
+	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "config [flags]",
 		Short: "Show the effective settings and their sources",
-		Long: `Show the effective settings and their sources without contacting any store.
+		Long: `Show the effective settings and their sources without contacting any store. Passwords are masked.
 
 Flags override environment variables, which override the configuration file. During a
 membership change, new_stores shows the new set; see quorum change --help.`,
@@ -29,14 +34,61 @@ membership change, new_stores shows the new set; see quorum change --help.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return showSettings(&stores, cmd.Flags().Changed, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return showSettings(&stores, cmd.Flags().Changed, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	stores.Register(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
-func showSettings(stores *storeFlags, changed func(flag string) bool, stdout, stderr io.Writer) error {
+// settingsReport is the output of quorum config.
+type settingsReport struct {
+	Settings []settingRow `json:"settings"` // a list of stores has one row for each store
+	Warnings []string     `json:"warnings"`
+}
+
+type settingRow struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	From  string `json:"from"`
+}
+
+func (r *settingsReport) add(name, value, from string) {
+	r.Settings = append(r.Settings, settingRow{name, value, cmp.Or(from, "default")})
+}
+
+func (r *settingsReport) addStores(name string, set *storeset.Set) {
+	for _, dsn := range set.DSNs {
+		r.add(name, quorum.MaskDSN(dsn), set.From)
+	}
+	r.addWarnings(set.Notes)
+}
+
+func (r *settingsReport) addWarnings(warnings []string) {
+	for _, text := range warnings {
+		if !slices.Contains(r.Warnings, text) {
+			r.Warnings = append(r.Warnings, text)
+		}
+	}
+}
+
+func (r *settingsReport) print(asJSON bool, stdout, stderr io.Writer) error {
+	for _, warning := range r.Warnings {
+		message(stderr, "%s", warning)
+	}
+	if asJSON {
+		return writeJSON(stdout, r)
+	}
+	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "SETTING\tVALUE\tFROM")
+	for _, s := range r.Settings {
+		fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, s.Value, s.From)
+	}
+	return table.Flush()
+}
+
+func showSettings(stores *storeFlags, changed func(flag string) bool, asJSON bool, stdout, stderr io.Writer) error {
 	settings, err := stores.Settings()
 	if err != nil {
 		return err
@@ -45,47 +97,42 @@ func showSettings(stores *storeFlags, changed func(flag string) bool, stdout, st
 	if err != nil {
 		return err
 	}
-	for _, note := range set.Notes {
-		message(stderr, "%s", note)
-	}
-	for _, name := range stores.Unread() {
-		message(stderr, "warning: ignoring unrecognized environment variable %s", name)
-	}
-	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "SETTING\tVALUE\tFROM")
-	row := func(name, value, from string) {
-		if from == "" {
-			from = "default"
-		}
-		fmt.Fprintf(table, "%s\t%s\t%s\n", name, value, from)
-	}
-	for _, dsn := range set.DSNs {
-		row("stores", quorum.MaskDSN(dsn), set.From)
-	}
+	report := &settingsReport{Warnings: []string{}}
+	report.addStores("stores", set)
+	invalid := set.CheckDistinct()
 	next, err := stores.Next(stores.next)
 	if err != nil {
 		return err
 	}
+	if next != nil {
+		newSet, err := next.Find()
+		if err != nil {
+			return err
+		}
+		if newSet.From != set.From || !slices.Equal(newSet.DSNs, set.DSNs) { // otherwise only the strategy or MaxTTL changes
+			report.addStores("new_stores", newSet)
+			invalid = cmp.Or(invalid, newSet.CheckDistinct())
+		}
+	}
+	report.addWarnings(stores.UnreadWarnings())
 	if changed("call-limit") {
-		row("call_limit", stores.callLimit.String(), "--call-limit")
+		report.add("call_limit", stores.callLimit.String(), "--call-limit")
 	}
 	for _, s := range settings.List() {
 		switch {
-		case s.Name == "call_limit" && changed("call-limit"):
-		case s.Name == "stores", next == nil && strings.HasPrefix(s.Name, "new_"): // these do not apply to the stores of --store
-		case s.Name == "new_stores":
-			for _, dsn := range strings.Fields(s.Value) {
-				row(s.Name, dsn, s.From)
-			}
+		case s.Name == "call_limit" && changed("call-limit"), s.Name == "stores", s.Name == "new_stores":
+		case stores.Named() && strings.HasPrefix(s.Name, "new_"): // these do not apply to the stores of a flag
 		case s.Name == "max_ttl" && changed("max-ttl"):
-			row(s.Name, stores.MaxTTL.String(), "--max-ttl")
+			report.add(s.Name, stores.MaxTTL.String(), "--max-ttl")
 		default:
-			row(s.Name, strings.TrimSpace(s.Value), s.From)
+			report.add(s.Name, strings.TrimSpace(s.Value), s.From)
 		}
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
+	return cmp.Or(report.print(asJSON, stdout, stderr), invalid, checkSettings(stores, settings, changed))
+}
+
+// checkSettings returns an error if a Locker would reject the settings.
+func checkSettings(stores *storeFlags, settings *config.Settings, changed func(flag string) bool) error {
 	options := settings.Options("cluster") // cluster would reject the memory store below
 	options = append(options, quorum.CallLimit(stores.callLimit))
 	if changed("max-ttl") {

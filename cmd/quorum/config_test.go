@@ -3,9 +3,11 @@
 package main
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -47,6 +49,10 @@ func TestSettingsPrecedence(t *testing.T) {
 		{"WHO=me QUORUM_TTL=22s", "config", 0, "22s"},
 		{"WHO=me QUORUM_TTL=22s", "config", 0, "QUORUM_TTL"},
 		{"WHO=me QUORUM_TLT=22s", "config", 0, "unrecognized environment variable QUORUM_TLT"},
+		{"WHO=me QUORUM_NEW_STORE=file:/x", "config", 0, "did you mean QUORUM_NEW_STORES?"},
+		{"WHO=me QUORUM_STORES=redis://a,redis://b,redis://a", "config", exit.Usage, "stores 1 and 3 are both redis://a"},
+		{"WHO=me QUORUM_NEW_STORES=redis://a?name=x,redis://b?name=x", "config", exit.Usage, `stores 1 and 2 are both named "x"`},
+		{"WHO=me QUORUM_STORES=redis://a?prefix=x,redis://a?prefix=y", "config", 0, "prefix=y"},
 		{"WHO=me", "config --max-ttl 3m", 0, "3m0s"},
 		{"WHO=me QUORUM_NEW_STORES=redis://:pw@h", "config", 0, "new_stores     redis://:xxxxx@h"},
 		{"WHO=me QUORUM_NEW_STORES=file:/x", "config", 0, "QUORUM_NEW_STORES\n"},
@@ -101,5 +107,35 @@ func TestServiceAndCLIShareConfigFile(t *testing.T) {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestConfigPrintsJSONWithoutPasswords(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "quorum.yaml")
+	withSettings(t, path, "stores: ['redis://:secret@a', 'postgres://b/db?password=secret']\nnew_stores: redis://:secret@c\nnew_store: redis://:secret@d\n")
+	r := run(t, "", "config", "--json", "--config", path, "--max-ttl", "2m").expect(0)
+	var got settingsReport
+	if err := json.Unmarshal([]byte(r.stdout.String()), &got); err != nil || strings.Contains(r.stdout.String()+r.stderr.String(), "secret") {
+		t.Fatalf("error %v, or a password in the output:\n%s%s", err, r.stdout, r.stderr)
+	}
+	for _, want := range []settingRow{
+		{"stores", "redis://:xxxxx@a", path + ", line 1"},
+		{"new_stores", "redis://:xxxxx@c", path + ", line 2"},
+		{"max_ttl", "2m0s", "--max-ttl"},
+		{"ttl", "15s", "default"},
+	} {
+		if !slices.Contains(got.Settings, want) {
+			t.Errorf("%v is missing from %v", want, got.Settings)
+		}
+	}
+	if len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], `did you mean "new_stores"?`) {
+		t.Errorf("warnings = %q, want one about new_store", got.Warnings)
+	}
+}
+
+func TestRunWarnsOnceAboutAMisspelledKey(t *testing.T) {
+	quorum := withSettings(t, filepath.Join(t.TempDir(), "quorum.yaml"), "stores: "+stores(t)+"\nnew_store: "+stores(t)+"\n")
+	if code, out := quorum("", "run", "key", "--", "true"); code != 0 || strings.Count(out, `did you mean "new_stores"?`) != 1 {
+		t.Errorf("code %d, want 0 and one warning:\n%s", code, out)
 	}
 }

@@ -233,10 +233,20 @@ func (r *runFlags) checkTiming() error {
 	return nil
 }
 
-// run starts the child process and a second process that holds the lock. See package job.
-func (r *runFlags) run(argv []string, stderr io.Writer) error {
-	for _, name := range r.stores.Unread() {
-		message(stderr, "warning: ignoring unrecognized environment variable %s; run quorum config to see the effective settings", name)
+// relay continues quorum run in a process without inherited children. See [job.Relay].
+func relay() error {
+	code, interrupted, err := job.Relay(catchSignals(syscall.SIGUSR1, syscall.SIGUSR2))
+	if err != nil || code == 0 {
+		return err
+	}
+	return &exit.Error{Code: code, Interrupted: interrupted}
+}
+
+// run starts the child process and a second process that holds the lock. See package job. given
+// is the command line without the subcommand.
+func (r *runFlags) run(given, argv []string, stderr io.Writer) error {
+	for _, warning := range r.stores.UnreadWarnings() {
+		message(stderr, "%s", warning)
 	}
 	path, err := lookPath(argv[0])
 	if err != nil && !errors.Is(err, exec.ErrDot) { // a shell also runs what PATH finds in the current directory

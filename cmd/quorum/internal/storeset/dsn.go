@@ -52,7 +52,7 @@ var hostAndPort = regexp.MustCompile(`^[A-Za-z0-9.-]+(:[0-9]{1,5})?$`)
 
 func checkDSN(text string) (string, error) {
 	switch {
-	case text == machinestores.Local:
+	case strings.EqualFold(text, machinestores.Local):
 		return machinestores.Expand(text) // missing parent directories are created
 	case text == "":
 		return "", errors.New("the DSN is empty; use redis://host:port/db, file:/directory or local")

@@ -5,7 +5,9 @@ package storeset
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/url"
 	"os"
@@ -171,8 +173,17 @@ func (f *Flags) Settings() (*config.Settings, error) {
 	return f.settings, nil
 }
 
-// Unread returns the unrecognized QUORUM_ variables.
-func (f *Flags) Unread() []string { return f.unread }
+// UnreadWarnings returns a warning for each unrecognized QUORUM_ variable.
+func (f *Flags) UnreadWarnings() (warnings []string) {
+	for _, name := range f.unread {
+		warning := "warning: ignoring unrecognized environment variable " + name
+		if setting := machinestores.SimilarSetting(strings.TrimPrefix(name, "QUORUM_")); setting != "" {
+			warning += "; did you mean QUORUM_" + strings.ToUpper(setting) + "?"
+		}
+		warnings = append(warnings, warning)
+	}
+	return warnings
+}
 
 // Next returns the flags for the new set during a membership change, and nil otherwise. given
 // holds the command-line flags for the new set. Without them it comes from the configuration,
@@ -186,6 +197,11 @@ func (f *Flags) Next(given Flags) (*Flags, error) {
 	if given.File != "" && len(given.Stores) == 0 {
 		if found, err := machinestores.ReadNew(given.File); err == nil && len(found) == 0 {
 			return nil, nil
+		}
+	}
+	if !given.Named() && filepath.Clean(f.File) == machinestores.File { // naming the system-wide file must not hide its change
+		if found, err := machinestores.ReadNew(machinestores.NewFile()); len(found) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+			given.File = machinestores.NewFile()
 		}
 	}
 	next := *f
@@ -225,7 +241,11 @@ func (f *Flags) Find() (*Set, error) {
 		dsns, err := checkArguments(f.Stores)
 		return &Set{DSNs: dsns, Named: true, From: "--store"}, err
 	case f.File != "":
-		return readFile(cmp.Or(f.fileFlag, "--stores-file")+" "+f.File, f.File)
+		set, err := readFile(cmp.Or(f.fileFlag, "--stores-file")+" "+f.File, f.File)
+		if f.fileFlag != "" && errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%w; if no membership change is in progress, create an empty file or remove the flag", err)
+		}
+		return set, err
 	}
 	settings, err := f.Settings()
 	if err != nil {
@@ -235,11 +255,15 @@ func (f *Flags) Find() (*Set, error) {
 	if err != nil {
 		return nil, &exit.Error{Code: exit.Usage, Err: err}
 	}
+	var notes []string
+	for _, warning := range settings.Warnings() {
+		notes = append(notes, "warning: "+warning)
+	}
 	if len(found) > 0 {
 		from := settings.From("stores")
 		dsns, err := checkDSNs(from, found)
 		path, _, _ := strings.Cut(from, ", line ")
-		return &Set{DSNs: dsns, Named: true, From: from, Notes: passwordWarnings(path, found)}, err
+		return &Set{DSNs: dsns, Named: true, From: from, Notes: append(notes, passwordWarnings(path, found)...)}, err
 	}
 	if slices.Contains(f.unread, "QUORUM_STORE") {
 		return nil, exit.Usagef("no stores configured: QUORUM_STORE is not recognized; did you mean QUORUM_STORES?")
@@ -248,8 +272,8 @@ func (f *Flags) Find() (*Set, error) {
 	if err != nil {
 		return nil, exit.Usagef("no stores configured with --store: %w", err)
 	}
-	return &Set{DSNs: []string{dsn}, Notes: []string{
-		"no stores configured, so locks are local to this machine; pass --store local to suppress this message"}}, nil
+	return &Set{DSNs: []string{dsn}, Notes: append(notes,
+		"no stores configured, so locks are local to this machine; pass --store local to suppress this message")}, nil
 }
 
 // Open opens stores of any kind that the CLI supports. The caller must close the result or the

@@ -130,7 +130,7 @@ func TestImplicitLocalStoreProducesWarning(t *testing.T) {
 	if _, err := (&Flags{}).Find(); exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), "QUORUM_STORES") {
 		t.Errorf("misspelled variable: %v, want a usage error with its name", err)
 	}
-	flag, err1 := (&Flags{Stores: []string{"local"}}).Find()
+	flag, err1 := (&Flags{Stores: []string{"Local"}}).Find()
 	if err := os.WriteFile(machinestores.File, []byte("local\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -222,5 +222,23 @@ func TestLocalStoreIsAcceptedBeforeItsDirectoryExists(t *testing.T) {
 				t.Errorf("Find() = %+v, want the named stores %q", set, want)
 			}
 		})
+	}
+}
+
+func TestSystemFileNamedByAFlagFollowsItsChange(t *testing.T) {
+	useTempSystemFiles(t)
+	old := Flags{File: machinestores.File}
+	if next, err := old.Next(Flags{}); next != nil || err != nil {
+		t.Fatalf("without new-stores: Next = %+v, %v", next, err)
+	}
+	if err := os.WriteFile(machinestores.NewFile(), []byte("file:/new\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	next, err := old.Next(Flags{})
+	if next == nil || err != nil {
+		t.Fatalf("Next = %+v, %v", next, err)
+	}
+	if set, err := next.Find(); err != nil || !slices.Equal(set.DSNs, []string{"file:///new"}) {
+		t.Errorf("the new set is %+v, %v", set, err)
 	}
 }
