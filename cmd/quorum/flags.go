@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -61,6 +62,41 @@ func (f *storeFlags) callOptions() ([]quorum.Option, error) {
 // scaled extends a timeout that assumes calls of at most one second to a longer call limit.
 func scaled(timeout, callLimit time.Duration) time.Duration {
 	return max(timeout, time.Duration(timeout.Seconds()*float64(callLimit)))
+}
+
+// subcommandFirst moves the subcommand in front of the flags that precede it. Cobra assumes that
+// such a flag has a value, and so would take the subcommand in "--try run" for that value.
+func subcommandFirst(root *cobra.Command, args []string) []string {
+	known := true // otherwise a word may be the value of an unknown flag
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		if strings.HasPrefix(args[i], "-") {
+			flag, hasValue := subcommandFlag(root, args[i])
+			if flag != nil && flag.NoOptDefVal == "" && !hasValue {
+				i++
+			}
+			known = known && flag != nil
+		} else if known || slices.ContainsFunc(root.Commands(), func(sub *cobra.Command) bool { return sub.Name() == args[i] }) {
+			return slices.Concat(args[i:i+1], args[:i], args[i+1:])
+		}
+	}
+	return args
+}
+
+// subcommandFlag returns the flag of any subcommand that arg names, or nil, and whether arg
+// includes the value.
+func subcommandFlag(root *cobra.Command, arg string) (flag *pflag.Flag, hasValue bool) {
+	for _, sub := range root.Commands() {
+		if name, long := strings.CutPrefix(arg, "--"); long {
+			name, _, hasValue = strings.Cut(name, "=")
+			flag = sub.Flags().Lookup(name)
+		} else if len(arg) > 1 {
+			flag, hasValue = sub.Flags().ShorthandLookup(arg[1:2]), len(arg) > 2
+		}
+		if flag != nil {
+			break
+		}
+	}
+	return flag, hasValue
 }
 
 // acceptDurationFormats makes the duration flags of cmd and its subcommands accept the same formats as

@@ -68,7 +68,7 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 			return exit.Usagef("--log: %v", err)
 		}
 		defer file.Close()
-		options = append(options, quorum.Log(slog.New(slog.NewJSONHandler(file, &slog.HandlerOptions{Level: slog.LevelDebug}))))
+		options = append(options, quorum.Log(slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))))
 	}
 	r.stores.ttl = r.ttl
 	s, err := openSession(ctx, &r.stores, stderr, options...)

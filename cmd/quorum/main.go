@@ -42,7 +42,7 @@ func exitWithSIGINT() {
 // execute runs the command line and prints its error.
 func execute(args []string, stdout, stderr io.Writer) error {
 	root := newRoot()
-	root.SetArgs(args)
+	root.SetArgs(subcommandFirst(root, args))
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.Execute()

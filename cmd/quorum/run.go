@@ -80,7 +80,14 @@ COMMAND receives these environment variables:
 			if err := r.check(cmd); err != nil {
 				return r.stores.Explain(err)
 			}
-			return r.run(args[1:], cmd.ErrOrStderr())
+			if job.HasChildren() {
+				return relay()
+			}
+			_, given, err := cmd.Root().Find(subcommandFirst(cmd.Root(), os.Args[1:]))
+			if err != nil {
+				return err
+			}
+			return r.run(given, args[1:], cmd.ErrOrStderr())
 		},
 	}
 	r.register(cmd)
@@ -257,7 +264,7 @@ func (r *runFlags) run(given, argv []string, stderr io.Writer) error {
 		return exit.CannotStart(err)
 	}
 	parent := &job.Parent{
-		Holder: append([]string{"hold"}, os.Args[2:]...), Path: path, Argv: argv, Grace: r.grace,
+		Holder: append([]string{"hold"}, given...), Path: path, Argv: argv, Grace: r.grace,
 		Signals: catchSignals(syscall.SIGUSR1, syscall.SIGUSR2),
 	}
 	code, err := parent.Run()

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/testserver"
@@ -276,5 +278,49 @@ func TestRunUsesTheDefaultPathInAnEmptyEnvironment(t *testing.T) {
 	cmd.Env = []string{}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "QUORUM_KEY=job") || strings.Contains(string(out), "PATH=") {
 		t.Errorf("got %v and the environment\n%s", err, out)
+	}
+}
+
+func TestFlagsMayPrecedeTheSubcommand(t *testing.T) {
+	set := stores(t)
+	hold(t, set, "held")
+	for args, code := range map[string]int{
+		"--store SET run free -- true":                        0,
+		"--store=SET --try run held -- true":                  exit.Held,
+		"--try -E 3 --label run --store SET run held -- true": 3,
+		"-E4 --store SET --try run held -- true":              4,
+		"--store SET --json status held":                      exit.Held,
+	} {
+		run(t, stores(t), strings.Fields(strings.ReplaceAll(args, "SET", set))...).expect(code)
+	}
+}
+
+func TestRunWarnsOnceIfTheLogCannotBeWritten(t *testing.T) {
+	r := run(t, stores(t), "run", "--log", "/dev/full", "key", "--", "sleep", "0.2").expect(0)
+	if n := strings.Count(r.stderr.String(), "no space left on device"); n != 1 {
+		t.Errorf("got %d warnings, want 1: %s", n, r.stderr)
+	}
+}
+
+func TestErrorsAfterLeadingFlagsNameTheCause(t *testing.T) {
+	for args, want := range map[string]string{
+		"--store local --nonsense run k -- true": "unknown flag: --nonsense",
+		"--stor local run k -- true":             "use --store",
+		"--store local runn k -- true":           "use quorum run",
+		"--store local":                          "--store needs a subcommand",
+	} {
+		run(t, stores(t), strings.Fields(args)...).expect(exit.Usage).mentions(want)
+	}
+}
+
+// subcommandFirst skips flags before it knows the subcommand.
+func TestSubcommandsAgreeOnWhichFlagsTakeAValue(t *testing.T) {
+	root := newRoot()
+	for _, sub := range root.Commands() {
+		sub.Flags().VisitAll(func(f *pflag.Flag) {
+			if first, _ := subcommandFlag(root, "--"+f.Name); (first.NoOptDefVal == "") != (f.NoOptDefVal == "") {
+				t.Errorf("--%s of quorum %s differs from that of another subcommand", f.Name, sub.Name())
+			}
+		})
 	}
 }

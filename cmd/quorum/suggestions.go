@@ -34,6 +34,14 @@ var unknownFlag = regexp.MustCompile(`^unknown (?:flag: -|shorthand flag: '(.)' 
 
 // flagError adds a suggestion to a flag parsing error.
 func flagError(cmd *cobra.Command, err error) error {
+	if !cmd.HasParent() && cmd.Flags().NArg() > 0 { // the flag follows a word that is not a subcommand
+		return unknownSubcommand(cmd, cmd.Flags().Arg(0))
+	}
+	if found := unknownFlag.FindStringSubmatch(err.Error()); found != nil && !cmd.HasParent() {
+		if flag, _ := subcommandFlag(cmd, "--"+found[2]); flag != nil {
+			return exit.Usagef("--%s needs a subcommand, such as run or status; see quorum --help", flag.Name)
+		}
+	}
 	if found := unknownFlag.FindStringSubmatch(err.Error()); found != nil && cmd.Name() == "run" {
 		if next := cmp.Or(flagEquivalents[found[2]], flagEquivalents[found[1]]); next != "" {
 			return exit.Usagef("%v; %s", err, next)

@@ -10,4 +10,7 @@
 // suspended. If the lock is lost, it terminates the child and its descendants before another
 // client can acquire the lock. It releases the lock at the end; the parent does not wait for slow
 // stores.
+//
+// If the process that the user started has inherited children, it only relays signals and the exit
+// status, and a new process becomes the parent. See [Relay].
 package job

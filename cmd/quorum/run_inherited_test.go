@@ -1,0 +1,87 @@
+//go:build linux
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+)
+
+// beginAfter starts a shell that runs prelude and then replaces itself with quorum.
+func beginAfter(t *testing.T, set, prelude string, args ...string) *running {
+	t.Helper()
+	cmd := exec.Command("sh", append([]string{"-c", prelude + "\nexec \"$@\"", "sh", binary}, args...)...)
+	r := &running{Cmd: cmd, t: t, stdout: &buffer{}, stderr: &buffer{}, ended: make(chan struct{}), code: -1}
+	r.Env = append(os.Environ(), storeset.Variable+"="+set)
+	r.Stdout, r.Stderr, r.WaitDelay = r.stdout, r.stderr, 100*time.Millisecond
+	r.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	r.start()
+	return r
+}
+
+func TestRunStopsOnlyItsOwnCommand(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		stop func(t *testing.T, set string, r *running)
+		code int
+		all  bool // otherwise only the command itself must exit
+	}{
+		"lost lock": {func(t *testing.T, set string, _ *running) { run(t, set, "force", "--yes", "key").expect(0) }, exit.Lost, true},
+		"dead holder": {func(t *testing.T, set string, _ *running) {
+			t.Run("kill", func(t *testing.T) { killHolderAtCleanup(t, set, "key") })
+		}, exit.Lost, true},
+		"SIGKILL": {func(_ *testing.T, _ string, r *running) { r.signal(syscall.SIGKILL) }, 137, true},
+		"SIGTERM": {func(_ *testing.T, _ string, r *running) { r.signal(syscall.SIGTERM) }, 143, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			set, dir := stores(t), t.TempDir()
+			inherited, own := filepath.Join(dir, "inherited"), filepath.Join(dir, "own")
+			// The second helper leaves an orphan once the command is running.
+			prelude := `sleep 1000 & echo $! >>` + inherited + `
+				(until [ -s ` + own + ` ] || ! kill -0 $$; do sleep 0.05; done; echo $(sleep 1000 >/dev/null & echo $!) >>` + inherited + `) &`
+			r := beginAfter(t, set, prelude, "run", "--ttl", "12s", "--grace", "200ms", "key", "--", "sh", "-c", processTree(own))
+			command, helpers := pids(t, own, processTreeSize), pids(t, inherited, 2)
+			c.stop(t, set, r)
+			r.expect(c.code)
+			if c.all {
+				eventually(t, time.Minute, "the command and its descendants to exit", func() bool { return !slices.ContainsFunc(command, alive) })
+			}
+			if !alive(helpers[0]) || !alive(helpers[1]) {
+				t.Errorf("inherited child alive: %v, its orphan alive: %v", alive(helpers[0]), alive(helpers[1]))
+			}
+		})
+	}
+}
+
+func TestRunWithInheritedChildrenPassesOnStreamsAndExitStatus(t *testing.T) {
+	dir := t.TempDir()
+	helper := filepath.Join(dir, "helper")
+	r := beginAfter(t, stores(t), "sleep 1000 & echo $! >"+helper+"; exec <"+helper, "run", "key", "--", "sh", "-c", "wc -l; echo diagnostic >&2; exit 3")
+	pids(t, helper, 1)
+	if r.expect(3); strings.TrimSpace(r.stdout.String()) != "1" || r.stderr.String() != "diagnostic\n" {
+		t.Errorf("stdout %q, stderr %q", r.stdout, r.stderr)
+	}
+}
+
+func TestCtrlCAbortsCallingScriptWithProcessSubstitution(t *testing.T) {
+	t.Parallel()
+	s := startShell(t, stores(t))
+	s.send(`bash -c '"$q" run key -- sh -c "echo start""ed; exec sleep 1000" 2> >(trap "" INT; cat); echo contin''ued'` + "\n")
+	s.waitFor("started")
+	time.Sleep(300 * time.Millisecond) // a shell that is just starting sleep may miss the signal
+	s.clear()
+	s.send("\x03")
+	s.waitFor("$ ")
+	s.send("echo code $?\n")
+	s.waitFor("code 130")
+}

@@ -1,0 +1,25 @@
+//go:build unix
+
+package main
+
+import (
+	"io"
+	"sync"
+)
+
+// eventLog is the file of --log. It warns about the first failed write, because package slog
+// discards such errors.
+type eventLog struct {
+	file, stderr io.Writer
+	warned       sync.Once
+}
+
+func (l *eventLog) Write(record []byte) (int, error) {
+	n, err := l.file.Write(record)
+	if err != nil {
+		l.warned.Do(func() {
+			message(l.stderr, "warning: --log: %v; the lock is not affected, but quorum check will miss events of this run", err)
+		})
+	}
+	return n, err
+}
