@@ -152,8 +152,15 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("acquiring %q took so long that only %v of the lease remains, which is less than --margin %v; "+
 			"the command was not started", key, left, timing.Margin)}
 	}
-	if !r.quiet {
-		s.background.Go(func() { s.reportDegraded(inspection.WithoutProbe(ctx)) }) // ends when the store calls return or time out; close waits for it
+	inspecting := inspection.WithoutProbe(ctx)
+	running, ended := context.WithCancel(inspecting)
+	defer ended()
+	switch {
+	case r.quiet:
+	case onTerminal():
+		s.background.Go(func() { s.reportDegraded(inspecting) }) // ends when the store calls return or time out; close waits for it
+	default:
+		s.background.Go(func() { s.reportLastingDegradation(inspecting, running) }) // likewise, once this function has returned
 	}
 	reported := false
 	supervisor := &job.Supervisor{Lease: held, Margin: timing.Margin, Grace: timing.Grace, Shorten: watcher.shorten}

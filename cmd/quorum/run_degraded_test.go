@@ -1,0 +1,50 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+func TestUnattendedJobWarnsOnlyAboutALastingOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		outage, job time.Duration
+		warned      bool
+	}{
+		"restart":         {5 * time.Second, time.Minute, false},
+		"long outage":     {time.Minute, time.Hour, true},
+		"job exits first": {5 * time.Second, time.Second, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				down := storetest.Spoil(memstore.New("a"), storetest.Always(storetest.Fail(nil)))
+				defer down.Close()
+				store, err := quorum.Combine(quorum.Consensus(), down, memstore.New("b"), memstore.New("c"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				locker, err := quorum.New(store)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer locker.Close(t.Context())
+				defer time.AfterFunc(c.outage, func() { down.Set() }).Stop()
+				running, cancel := context.WithTimeout(t.Context(), c.job)
+				defer cancel()
+				stderr := &buffer{}
+				(&session{Locker: locker, reporter: newReporter(stderr)}).reportLastingDegradation(t.Context(), running)
+				if strings.Contains(stderr.String(), "degraded") != c.warned {
+					t.Errorf("stderr = %q, want a warning: %v", stderr, c.warned)
+				}
+			})
+		})
+	}
+}
