@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"log/slog"
 	"net/url"
@@ -111,14 +110,9 @@ func (r *runFlags) expectsConflict() bool { return r.quiet || r.conflictCode == 
 func onTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, holder *job.Holder, signals <-chan os.Signal) error {
-	for _, key := range append([]string{key}, r.also...) {
-		if err := s.rejectNested(key, r.mode()); err != nil {
-			return &exit.Error{Code: r.conflictCode, Err: err}
-		}
-	}
 	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
-		held, err := r.acquire(ctx, s.Locker, key)
+		held, err := r.acquireChecked(ctx, s, key)
 		once, _ = held.(*onceLock)
 		if err != nil {
 			watcher.stop() // the explanation of the error needs the sets to stay as they are
@@ -130,7 +124,10 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 	if once != nil {
 		defer once.abandon()
 	}
+	deadlock := (*deadlockError)(nil)
 	switch {
+	case errors.As(err, &deadlock):
+		return &exit.Error{Code: r.conflictCode, Err: deadlock}
 	case errors.Is(err, errTickCompleted):
 		if onTerminal() && !r.quiet {
 			message(s.reporter.stderr, "job %q has already completed tick %s; use --again to rerun it", key, r.once)
@@ -290,20 +287,13 @@ const (
 	validUntilVariable = "QUORUM_VALID_UNTIL"
 	slotVariable       = "QUORUM_SLOT"
 	tickVariable       = "QUORUM_TICK"
-	// heldVariable lists all locks under which the child process runs, for rejectNested. It also
+	// heldVariable lists all locks under which the child process runs, for acquireChecked. It also
 	// carries the settings that accompany QUORUM_STORES, for package config.
 	heldVariable = "QUORUM_HELD"
 	setPrefix    = "set:"
 )
 
 var lockVariables = []string{keyVariable, tokenVariable, validUntilVariable, slotVariable, tickVariable, heldVariable}
-
-// The modes in which a key can be held.
-const (
-	modeExclusive = "exclusive"
-	modeShared    = "shared"
-	modeSlot      = "slot"
-)
 
 // commandEnvironment returns the inherited environment plus the configured stores and the lock
 // variables. The expiry time in it is a lower bound, since renewals only extend it.
@@ -337,35 +327,11 @@ func commandEnvironment(inherited []string, s *session, held lock, mode string, 
 			entries += " " + entry
 		}
 	}
-	for _, key := range keysOf(held) {
-		entries += " " + s.heldEntry(key, mode)
-	}
+	entries += " " + strings.Join(s.heldEntries(held, mode), " ")
 	return append(env,
 		keyVariable+"="+held.Key(),
 		tokenVariable+"="+strconv.FormatInt(held.Token(), 10),
 		validUntilVariable+"="+strconv.FormatInt(now.Add(held.Remaining()).UnixMilli(), 10),
 		heldVariable+"="+strings.TrimSpace(entries),
 	)
-}
-
-// heldEntry returns a lock's entry in heldVariable. The same key in different stores is a
-// different lock.
-func (s *session) heldEntry(key, mode string) string {
-	stores := fnv.New64a()
-	for _, dsn := range slices.Sorted(slices.Values(s.set.DSNs)) {
-		fmt.Fprintln(stores, dsn)
-	}
-	return fmt.Sprintf("%s:%x:%s", mode, stores.Sum64(), url.QueryEscape(key))
-}
-
-// rejectNested returns an error if an enclosing quorum run holds the lock, because waiting for it
-// would deadlock.
-func (s *session) rejectNested(key, mode string) error {
-	for _, other := range []string{modeExclusive, modeShared} {
-		conflict := mode != modeSlot && (mode == modeExclusive || other == modeExclusive)
-		if conflict && slices.Contains(strings.Fields(os.Getenv(heldVariable)), s.heldEntry(key, other)) {
-			return fmt.Errorf("%q is held by an enclosing quorum run, so waiting would deadlock; use a different key, or remove the nested quorum run", key)
-		}
-	}
-	return nil
 }

@@ -32,6 +32,17 @@ func LabelText(label string) string {
 	return label
 }
 
+// LabelPID returns the process ID in a label, or "" if it has none.
+func LabelPID(label string) string {
+	const mark = " pid "
+	i := strings.LastIndex(label, mark)
+	if i < 0 {
+		return ""
+	}
+	pid, _, _ := strings.Cut(label[i+len(mark):], " ")
+	return pid
+}
+
 // ValidLabelText reports whether text may be the user-supplied part of a label.
 func ValidLabelText(text string) bool {
 	return len(text) <= MaxLabelText && utf8.ValidString(text) && strings.IndexFunc(text, unicode.IsControl) < 0

@@ -1,0 +1,195 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/display"
+)
+
+// The modes in which a key can be held.
+const (
+	modeExclusive = "exclusive"
+	modeShared    = "shared"
+	modeSlot      = "slot"
+)
+
+const (
+	// processEntry takes the place of the mode in an entry of heldVariable that names the process
+	// that holds a lock.
+	processEntry = "pid"
+	// waitSuffix names the shared lock with which the nested waiters of a semaphore find each other.
+	waitSuffix = "#wait"
+	// waitLabel is followed by the numbers of the slots inside which a waiter runs.
+	waitLabel = "nested in slots "
+	// deadlockCheckInterval is the time between two checks of a nested wait.
+	deadlockCheckInterval = time.Second
+)
+
+// deadlockError reports that a nested quorum run would wait for an enclosing one.
+type deadlockError struct{ key, detail string }
+
+func (e *deadlockError) Error() string {
+	return fmt.Sprintf("%q is held by an enclosing quorum run%s, so waiting would deadlock; use a different key, or remove the nested quorum run", e.key, e.detail)
+}
+
+// heldEntries returns the entries of heldVariable for the locks of this process.
+func (s *session) heldEntries(held lock, mode string) (entries []string) {
+	for _, key := range keysOf(held) {
+		entries = append(entries, s.heldEntry(key, mode))
+		if slot, ok := held.(*quorum.Slot); ok {
+			key = slotLockKey(key, slot.Number())
+		}
+		entries = append(entries, s.heldEntry(key, processEntry)+":"+strconv.Itoa(os.Getpid()))
+	}
+	return entries
+}
+
+func slotLockKey(key string, number int) string { return key + "#" + strconv.Itoa(number) }
+
+// heldEntry returns a lock's entry in heldVariable. The same key in different stores is a
+// different lock.
+func (s *session) heldEntry(key, mode string) string {
+	stores := fnv.New64a()
+	for _, dsn := range slices.Sorted(slices.Values(s.set.DSNs)) {
+		fmt.Fprintln(stores, dsn)
+	}
+	return fmt.Sprintf("%s:%x:%s", mode, stores.Sum64(), url.QueryEscape(key))
+}
+
+// nestedIn reports whether an enclosing quorum run has acquired key in the given mode.
+func (s *session) nestedIn(key, mode string) bool {
+	return slices.Contains(strings.Fields(os.Getenv(heldVariable)), s.heldEntry(key, mode))
+}
+
+// stillEnclosed reports whether a store shows that an enclosing quorum run holds key. A background
+// process keeps heldVariable after that run has ended.
+func (s *session) stillEnclosed(ctx context.Context, key string) bool {
+	var pids []string
+	prefix := s.heldEntry(key, processEntry) + ":"
+	for entry := range strings.FieldsSeq(os.Getenv(heldVariable)) {
+		if pid, ok := strings.CutPrefix(entry, prefix); ok {
+			pids = append(pids, pid)
+		}
+	}
+	return len(pids) > 0 && slices.ContainsFunc(s.holderLabels(ctx, key), func(label string) bool {
+		return slices.Contains(pids, display.LabelPID(label))
+	})
+}
+
+// holderLabels returns the labels of the votes for key in the stores that respond.
+func (s *session) holderLabels(ctx context.Context, key string) (labels []string) {
+	status, err := s.Inspect(ctx, key)
+	if err != nil {
+		return nil
+	}
+	for _, store := range status.Stores {
+		for _, h := range store.State.Holders {
+			labels = append(labels, h.Label)
+		}
+	}
+	return labels
+}
+
+// acquireChecked is like acquire, but returns a [*deadlockError] instead of waiting for an
+// enclosing quorum run.
+func (r *runFlags) acquireChecked(ctx context.Context, s *session, key string) (lock, error) {
+	mode, nested := r.mode(), false
+	for _, key := range append([]string{key}, r.also...) {
+		if mode != modeSlot && s.nestedIn(key, modeExclusive) || mode == modeExclusive && s.nestedIn(key, modeShared) {
+			return nil, &deadlockError{key: key}
+		}
+		nested = nested || s.nestedIn(key, mode)
+	}
+	if nested && (!r.waitLimited || r.wait > 0) {
+		return r.acquireNested(ctx, s, key)
+	}
+	return r.acquire(ctx, s.Locker, key)
+}
+
+// acquireNested acquires a shared lock inside a shared lock, or a slot inside a slot. It waits in
+// short rounds, and returns a [*deadlockError] once the wait depends on an enclosing quorum run.
+func (r *runFlags) acquireNested(ctx context.Context, s *session, key string) (lock, error) {
+	deadline := time.Now().Add(r.wait)
+	round := *r
+	round.waitLimited, round.wait = true, 0
+	var announced *quorum.Lease
+	defer func() { _ = announced.Release(ctx) }() // otherwise it expires
+	for {
+		next := time.Now().Add(round.wait)
+		held, err := round.acquire(ctx, s.Locker, key)
+		contended := errors.Is(err, quorum.ErrHeld)
+		if ctx.Err() != nil || !contended && (r.failOnOutage || !errors.Is(err, quorum.ErrNoQuorum)) {
+			return held, err
+		}
+		var deadlock error
+		if op := (*quorum.OpError)(nil); contended && r.slots > 0 {
+			announced, deadlock = s.checkSlots(ctx, key, r.slots, announced)
+		} else if contended && errors.As(err, &op) && s.stillEnclosed(ctx, op.Key) {
+			deadlock = &deadlockError{op.Key, " and a writer is waiting for it"}
+		}
+		if deadlock != nil {
+			return nil, deadlock
+		}
+		if !pause(ctx, time.Until(next)) || r.waitLimited && !time.Now().Before(deadline) { // some failures return without waiting
+			return nil, err
+		}
+		if round.wait > 0 && !(contended && s.reporter.silent) {
+			s.reporter.once("waiting for %q: %s", key, nestedWaitReason(err))
+		}
+		if round.wait = deadlockCheckInterval; r.waitLimited {
+			round.wait = max(min(round.wait, time.Until(deadline)), 0)
+		}
+	}
+}
+
+func nestedWaitReason(err error) string {
+	if errors.Is(err, quorum.ErrHeld) {
+		return "held by other clients"
+	}
+	return "quorum unavailable"
+}
+
+// checkSlots returns a [*deadlockError] if each of the n slots belongs to a quorum run that encloses
+// a waiter, so that none will be released. Each nested waiter announces its enclosing slots before
+// it reads those of the others, so the last one to arrive sees them all.
+//
+// announced is the announcement that the previous call returned. The caller releases the last one.
+func (s *session) checkSlots(ctx context.Context, key string, n int, announced *quorum.Lease) (*quorum.Lease, error) {
+	var own []string
+	for number := 1; number <= n; number++ {
+		if s.stillEnclosed(ctx, slotLockKey(key, number)) {
+			own = append(own, strconv.Itoa(number))
+		}
+	}
+	if len(own) == n {
+		return announced, &deadlockError{key, " and has no other slot"}
+	}
+	if len(own) == 0 {
+		_ = announced.Release(ctx)
+		return nil, nil
+	}
+	if announced.Err() != nil { // after a failure, the next round tries again
+		announced, _ = s.Acquire(ctx, key+waitSuffix, quorum.Shared(), quorum.Wait(0), quorum.Label(waitLabel+strings.Join(own, " ")))
+	}
+	for _, label := range s.holderLabels(ctx, key+waitSuffix) {
+		if numbers, ok := strings.CutPrefix(display.LabelText(label), waitLabel); ok {
+			own = append(own, strings.Fields(numbers)...)
+		}
+	}
+	if slices.Sort(own); len(slices.Compact(own)) >= n {
+		return announced, &deadlockError{key, " and the holders of its other slots are also waiting for one"}
+	}
+	return announced, nil
+}
