@@ -147,7 +147,7 @@ func (r *runFlags) register(cmd *cobra.Command) {
 }
 
 func parseOrder(name string) (quorum.Order, error) {
-	order, err := scenario.ParseOrder(strings.ReplaceAll(name, " ", "-")) // configuration files use spaces
+	order, err := scenario.ParseOrder(strings.NewReplacer(" ", "-", "_", "-").Replace(strings.ToLower(strings.TrimSpace(name)))) // as in configuration files
 	if err != nil {
 		return 0, exit.Usagef("--order %q: must be one of %s", name, scenario.OrderNames)
 	}

@@ -27,7 +27,8 @@ import (
 // itself. Days follow the local time zone, as in cron. Hours use UTC because a local hour repeats
 // when daylight saving time ends.
 func tickOf(text string, now time.Time) (string, error) {
-	switch strings.ToLower(text) {
+	period := periodName(text)
+	switch period {
 	case "minute":
 		return now.UTC().Format("2006-01-02T15:04Z"), nil
 	case "hour":
@@ -40,10 +41,16 @@ func tickOf(text string, now time.Time) (string, error) {
 	case "month":
 		return now.Format("2006-01"), nil
 	}
-	if text == "" || unsupportedPeriods().MatchString(text) || isMisspelledPeriod(strings.ToLower(text)) {
+	if period == "" || unsupportedPeriods().MatchString(period) || isMisspelledPeriod(period) {
 		return "", exit.Usagef("--once %q is not a supported period, so the command would run only once; use minute, hour, day, week or month, or a unique tick name", text)
 	}
 	return text, nil
+}
+
+// periodName returns the value of --once in lower case, without the whitespace, quotes and byte order
+// mark that an environment file may add. Otherwise " day" would name a tick that runs only once.
+func periodName(text string) string {
+	return strings.ToLower(strings.Trim(text, " \t\r\n\u00a0\ufeff\"'"))
 }
 
 // unsupportedPeriods matches unsupported ways of writing a recurring period.
@@ -73,7 +80,7 @@ func isMisspelledPeriod(text string) bool {
 // checkTimeZone returns an error if the period of --once depends on a local time zone that could
 // not be loaded. Go silently falls back to UTC, so machines would disagree about the tick.
 func checkTimeZone(period string) error {
-	if !slices.Contains([]string{"day", "week", "month"}, strings.ToLower(period)) || time.Local.String() != "UTC" {
+	if !slices.Contains([]string{"day", "week", "month"}, periodName(period)) || time.Local.String() != "UTC" {
 		return nil
 	}
 	source := "TZ"

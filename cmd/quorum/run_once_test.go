@@ -285,3 +285,17 @@ func checkOnce(t *testing.T, runs string, ticks int, recorded *sync.Map) {
 	}
 	t.Logf("%d ticks, %d repeated after a crash or an unrecorded success", ticks, again)
 }
+
+func TestPeriodIsRecognizedAsPeopleTypeIt(t *testing.T) {
+	now := time.Date(2026, 12, 23, 3, 0, 0, 0, time.UTC)
+	for _, text := range []string{"Day", " day", "day\r", `"day"`, "\ufeffDAY "} {
+		if tick, err := tickOf(text, now); tick != "2026-12-23" || err != nil {
+			t.Errorf("tickOf(%q) = %q, %v", text, tick, err)
+		}
+	}
+	for _, text := range []string{" ", " daily", `"24h"`} {
+		if tick, err := tickOf(text, now); err == nil {
+			t.Errorf("tickOf(%q) = %q, want an error", text, tick)
+		}
+	}
+}

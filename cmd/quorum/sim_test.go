@@ -229,6 +229,7 @@ func TestSimFileUsage(t *testing.T) {
 		{"sim --file /nowhere.yaml", "no such file"},
 		{"sim explain --file /nowhere.yaml", "no such file"},
 		{"sim explain --file " + bad, `bad.yaml: faults: entry 1`},
+		{"sim explain scenario.yaml", "use quorum sim explain --file scenario.yaml"},
 		{"sim explain nothing", `unknown scenario "nothing"; use one of minority-down, `},
 		{"sim explain client-pause --file " + bad, "specify either one scenario name or --file"},
 		{"sim explain client-pause split-vote", "specify either one scenario name or --file"},

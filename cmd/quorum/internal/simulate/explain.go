@@ -76,7 +76,10 @@ func (x *explain) run(args []string, stdout io.Writer) error {
 			return exit.Usagef("%v", err)
 		}
 	} else if name, text = args[0], scenario.Source(args[0]); text == nil {
-		return exit.Usagef("unknown scenario %q; use one of %s", name, strings.Join(scenario.Modes(), ", "))
+		if strings.ContainsAny(name, "./") { // no built-in scenario has such a name
+			return exit.Usagef("unknown scenario %q; to render a scenario file, use quorum sim explain --file %s", name, name)
+		}
+		return exit.Usagef("unknown scenario %q; use one of %s, or --file for a scenario file", name, strings.Join(scenario.Modes(), ", "))
 	}
 	if x.source {
 		_, err := stdout.Write(text)
