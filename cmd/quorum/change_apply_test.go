@@ -79,7 +79,7 @@ func TestApplySucceedsIfAnotherRunOvertakesIt(t *testing.T) {
 	run(t, all[0], append(change, "joining")...).expect(0)
 	overtaken := begin(t, all[0], append(change, "--wait", "2m", "apply")...)
 	overtaken.awaitStderr("checking that all holders")
-	overtaken.signal(syscall.SIGSTOP)
+	overtaken.suspend()
 	run(t, all[0], append(change, "done")...).expect(0)
 	overtaken.signal(syscall.SIGCONT)
 	overtaken.expect(0).output("stage: done")
