@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -36,8 +38,8 @@ type scraped struct {
 	stores []*storetest.Spoiled
 }
 
-// scrape acquires locks on three stores until the test ends. It starts Prometheus with the alert
-// rules from the monitoring directory, without their pending periods.
+// scrape exports the metrics of a Locker on three stores. It starts Prometheus with the alert rules
+// from the monitoring directory, without their pending periods.
 func scrape(t *testing.T) *scraped {
 	t.Helper()
 	s := &scraped{t: t}
@@ -75,19 +77,15 @@ scrape_configs:
   - job_name: shop
     static_configs: [{targets: ["%s"]}]
 `, l.Addr()), map[string]string{"alerts.yaml": rules})
-
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() { // ends with the test
-		defer close(ended)
-		use(ctx, locks)
-	}()
-	t.Cleanup(func() {
-		stop()
-		<-ended
-		_ = locks.Close(context.Background())
-	})
+	t.Cleanup(func() { _ = locks.Close(context.Background()) })
 	return s
+}
+
+// run calls workload in the background until the test ends.
+func (s *scraped) run(workload func(context.Context, *quorum.Locker)) {
+	var running sync.WaitGroup
+	running.Go(func() { workload(s.t.Context(), s.locks) }) // ends with the test
+	s.t.Cleanup(running.Wait)
 }
 
 // use acquires locks until ctx is canceled. It holds one, which is renewed and may be lost, and
@@ -174,7 +172,9 @@ func (s *scraped) awaitAlerts(when string, want ...string) {
 // TestDashboardAndAlerts runs each dashboard query on a real Prometheus server, and injects store
 // failures until each alert fires.
 func TestDashboardAndAlerts(t *testing.T) {
+	t.Parallel()
 	s := scrape(t)
+	s.run(use)
 	var dashboard struct {
 		Panels []struct {
 			Title   string
@@ -199,18 +199,47 @@ func TestDashboardAndAlerts(t *testing.T) {
 	s.awaitAlerts("while all stores are healthy")
 	down := storetest.Always(storetest.Fail(errors.New("connection refused")))
 	s.stores[0].Set(down)
-	s.awaitAlerts("while one store is down", "LockStoreDown")
+	s.awaitAlerts("while one store is down", "LockStoreDown", "QuorumNoRedundancy")
 	lease, err := s.locks.Force(t.Context(), "held")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.awaitAlerts("after a forced takeover", "LockStoreDown", "LocksLost")
+	s.awaitAlerts("after a forced takeover", "LockStoreDown", "LocksLost", "QuorumNoRedundancy")
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
 	s.stores[1].Set(down)
-	s.awaitAlerts("while two stores are down", "LockStoreDown", "LocksLost", "LocksNotAcquired", "LocksNotGiven")
+	s.awaitAlerts("while two stores are down", "LockStoreDown", "LocksLost", "LocksNotAcquired", "QuorumUnavailable")
 	s.stores[0].Set()
 	s.stores[1].Set()
-	s.awaitAlerts("after recovery", "LocksLost", "LocksNotAcquired") // these cover the last ten minutes
+	s.awaitAlerts("after recovery", "LockStoreErrors", "LocksLost", "LocksNotAcquired") // these cover the last minutes
+}
+
+// No acquisition completes in this test, so only the gauges and the store errors can raise an alert.
+func TestAlertsFireWhileAllCallersWait(t *testing.T) {
+	t.Parallel()
+	s := scrape(t)
+	lease, err := s.locks.Acquire(t.Context(), "first", quorum.NoRenew(), quorum.AskOrder(quorum.AllAtOnce))
+	if err == nil {
+		err = lease.Release(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	reject := func(err error) storetest.Rule {
+		return storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.Fail(quorum.Undelivered(err)))
+	}
+	full := reject(errors.New("out of memory"))
+	s.stores[0].Set(full)
+	s.awaitAlerts("while one store is full", "LockStoreDown", "QuorumNoRedundancy")
+	s.stores[1].Set(full)
+	s.run(func(ctx context.Context, locks *quorum.Locker) {
+		if _, err := locks.Acquire(ctx, "k"); ctx.Err() == nil {
+			t.Errorf("Acquire = %v, want it to keep waiting", err)
+		}
+	})
+	s.awaitAlerts("while two stores are full", "LockStoreDown", "QuorumUnavailable")
+	s.stores[0].Set(reject(fs.ErrPermission))
+	s.stores[1].Set(reject(fs.ErrPermission))
+	s.awaitAlerts("while the client may only read", "LockStoreErrors")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/status"
 )
 
 // Collector is a [prometheus.Collector] for a Locker's metrics:
@@ -22,10 +23,10 @@ import (
 //   - quorum_lock_renewals_total, by result: "renewed" or "renewal failed"
 //   - quorum_lock_losses_total, by reason; see [quorum.LossReason]
 //   - quorum_store_errors_total, by store: calls without a definite response
-//   - quorum_store_up, by store: 1 if it responds and votes
+//   - quorum_store_up, by store: 1 if it responds, votes and accepts writes
 //   - quorum_stores_spare: how many more stores may fail, or negative if the quorum is unavailable
 //
-// Each scrape queries the stores for the last two.
+// Each scrape computes the last two with [quorum.Locker.Inspect].
 type Collector struct {
 	locks *quorum.Locker
 	label func(key string) string // nil without KeyLabel
@@ -73,7 +74,7 @@ func New(locks *quorum.Locker, options ...Option) *Collector {
 	c.wait = histogram("quorum_lock_wait_seconds", "Wait time of successful lock acquisitions.",
 		.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300)
 	c.hold = histogram("quorum_lock_hold_seconds", "Duration for which locks were held.", .01, .1, .5, 1, 5, 15, 60, 300, 900, 3600, 21600, 86400)
-	c.up = prometheus.NewDesc("quorum_store_up", "Whether a store responds and votes.", []string{"store"}, nil)
+	c.up = prometheus.NewDesc("quorum_store_up", "Whether a store responds, votes and accepts writes.", []string{"store"}, nil)
 	c.spare = prometheus.NewDesc("quorum_stores_spare", "Number of further store failures that the quorum tolerates; negative if the quorum is unavailable.", nil, nil)
 	c.begin()
 	locks.Observe(c.observe)
@@ -138,17 +139,17 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements [prometheus.Collector].
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
-	status, err := c.locks.Inspect(context.Background(), "health") // any key; the Locker applies a timeout
+	health, err := c.locks.Inspect(context.Background(), "health") // any key; the Locker applies a timeout
 	if err == nil {
-		for _, s := range status.Stores {
+		for _, s := range health.Stores {
 			up := 0.0
-			if (s.Err == nil || errors.Is(s.Err, quorum.ErrUnsupported)) && s.State.QuarantineLeft == 0 { // as in Spare
+			if (s.Err == nil || errors.Is(s.Err, status.ErrNoInspector)) && s.State.QuarantineLeft == 0 { // as in Spare
 				up = 1
 			}
 			c.storeErrors.WithLabelValues(s.Name) // initializes the series, as in begin
 			ch <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, up, s.Name)
 		}
-		ch <- prometheus.MustNewConstMetric(c.spare, prometheus.GaugeValue, float64(status.Spare))
+		ch <- prometheus.MustNewConstMetric(c.spare, prometheus.GaugeValue, float64(health.Spare))
 	}
 	for _, m := range c.metrics() {
 		m.Collect(ch)

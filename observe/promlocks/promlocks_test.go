@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/observe/promlocks"
 	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 // Keys appear in labels only through KeyLabel.
@@ -64,5 +65,30 @@ func TestKeysAreNotLabelsByDefault(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestStoreThatIsRejectedAsUnsafeIsDown(t *testing.T) {
+	store := storetest.Spoil(memstore.New("a"), storetest.Always(storetest.Fail(quorum.Undelivered(quorum.ErrUnsupported))))
+	defer store.Close()
+	locks, err := quorum.New(store)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = locks.Close(t.Context()) }()
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(promlocks.New(locks))
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var up []float64
+	for _, family := range families {
+		if family.GetName() == "quorum_store_up" {
+			up = append(up, family.GetMetric()[0].GetGauge().GetValue())
+		}
+	}
+	if !slices.Equal(up, []float64{0}) {
+		t.Errorf("quorum_store_up = %v, want 0", up)
 	}
 }

@@ -2,14 +2,24 @@
 groups:
   - name: quorum
     rules:
-      - alert: LocksNotGiven
+      - alert: QuorumUnavailable
         expr: min by (job) (quorum_stores_spare) < 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} cannot acquire locks: quorum unavailable"
-          description: "Too few stores are responding and voting. Run `quorum status` to see which ones and why."
+          description: "Too few stores are reachable, voting and accepting writes. Run `quorum status` to see which ones and why."
+
+      # A single store never has redundancy, so it does not raise this alert.
+      - alert: QuorumNoRedundancy
+        expr: min by (job) (quorum_stores_spare == 0 and count without (store) (quorum_store_up) > 1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has no redundancy: one more store failure stops locking"
+          description: "Do not restart another store. Run `quorum status` to see which store needs repair."
 
       - alert: LockStoreDown
         expr: min by (job, store) (quorum_store_up) == 0
@@ -17,8 +27,19 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Lock store {{ $labels.store }} is not voting"
-          description: "Locks remain available unless LocksNotGiven also fires. Repair the store before another one fails. A store that lost its data resumes voting after MaxTTL."
+          summary: "Lock store {{ $labels.store }} is unavailable"
+          description: "Locks remain available unless QuorumUnavailable also fires. Repair the store before another one fails. A store that lost its data resumes voting after MaxTTL."
+
+      # The health check cannot see a failure that is specific to the keys in use, such as a missing
+      # permission. The counter advances once a minute, also while all callers are waiting.
+      - alert: LockStoreErrors
+        expr: sum by (job, store) (increase(quorum_store_errors_total[3m])) > 0 unless min by (job, store) (quorum_store_up) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Requests from {{ $labels.job }} to lock store {{ $labels.store }} keep failing"
+          description: "The store passes the health check, but lock requests fail. The process logs the cause at warning level. Check its permissions and the store's latency."
 
       - alert: LocksLost
         expr: sum by (job, reason) (increase(quorum_lock_losses_total{reason!~"closed|max hold"}[10m])) > 0
