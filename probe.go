@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/status"
 )
 
 // A server that is out of memory or disk space still serves reads, and Redis even accepts renewals
@@ -20,9 +21,7 @@ import (
 // releases a reserved key. It addresses each store separately and is not a lease: it emits no
 // events, starts no recovery, and its token is never used.
 const (
-	// probeKey is the same for all clients, so that a store keeps at most one counter for it. The
-	// suffix hides it from quorum list of earlier releases.
-	probeKey   = "#write-probe" + countSuffix
+	probeKey   = status.ProbeKey
 	probeLabel = "write probe "
 )
 

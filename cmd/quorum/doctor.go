@@ -24,10 +24,10 @@ func newDoctor() *cobra.Command {
 		Use:   "doctor [flags]",
 		Short: "Diagnose server settings, latency and clock drift",
 		Long: `Examine the stores for two seconds and report problems, most severe first: stores that
-cannot vote, unsafe server settings, high latency, clock drift relative to this machine,
-and missing permissions to read or list locks.
+cannot vote or reject writes, unsafe server settings, high latency, clock drift relative to
+this machine, and missing permissions to read, write or list locks.
 
-No lock is acquired. To verify write permissions, use: quorum run --try KEY -- true
+Writes are tested with a reserved key, and only in stores that are already in use.
 
 Exit codes:
   0    no problems
@@ -148,12 +148,17 @@ func storeFindings(status quorum.StoreStatus, store quorum.Store, samples []samp
 	switch {
 	case errors.Is(status.Err, quorum.ErrMismatch), errors.Is(status.Err, quorum.ErrUnsupported):
 		add(problem, "%s", view.RootCause(status.Name, status.Err))
+	case errors.Is(status.Err, quorum.ErrNotWritable):
+		add(problem, "does not accept writes: %s", view.RootCause(status.Name, status.Err))
 	case status.Err != nil:
 		add(problem, "not responding: %s; repair the server, or replace it with a new one of the same name", view.RootCause(status.Name, status.Err))
 	case status.State.QuarantineLeft > 0:
 		add(warning, "%s", view.WhyNoVote(status))
 	case status.ValuesErr != nil:
 		add(warning, "%s", view.ValuesText(status))
+	}
+	if status.ProbeErr != nil {
+		add(warning, "cannot test whether the store accepts writes: %s", view.RootCause(status.Name, status.ProbeErr))
 	}
 	if adviser, ok := quorum.As[quorum.Adviser](store); ok {
 		for _, text := range adviser.Advice() {

@@ -67,6 +67,9 @@ func Everyday(t *testing.T, open func() quorum.Store) {
 	if err := errors.Join(lease.Release(t.Context()), <-waited); err != nil {
 		t.Error(err)
 	}
+	if store := AwaitWritable(t, locks).Stores[0]; store.ProbeErr != nil {
+		t.Errorf("the write probe is not permitted: %v", store.ProbeErr)
+	}
 	runs := 0
 	for _, l := range []*quorum.Locker{locks, others} {
 		if err := l.Once(t.Context(), "job", "2026-12-23", func(context.Context, *quorum.Lease) error { runs++; return nil }); err != nil {

@@ -34,6 +34,8 @@ func (s Suite) Run(t *testing.T) {
 		{"new keys need no confirmation round", testNewKeysNeedNoConfirmation},
 		{"any member may be unavailable", testAnyMemberUnavailable},
 		{"a lost vote is repaired after other owners used the key", testRepairAfterOtherOwners},
+		{"health checks leave an unused set alone", testInspectBindsNothing},
+		{"concurrent write probes succeed and leave no lock", testConcurrentProbes},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, Combine(t, s.New(t))) })
 	}

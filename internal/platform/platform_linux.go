@@ -70,6 +70,19 @@ func Network(dir *os.File) string {
 	return networks[uint32(st.Type)]
 }
 
+// Full reports whether the file system that contains path has no space or no inodes left for this user.
+func Full(path string) bool {
+	var st syscall.Statfs_t
+	if err := syscall.Statfs(path, &st); err != nil {
+		return false
+	}
+	free := st.Bavail
+	if os.Geteuid() == 0 {
+		free = st.Bfree // includes the reserved blocks
+	}
+	return st.Blocks > 0 && free == 0 || st.Files > 0 && st.Ffree == 0 // a total of 0 means that there is no fixed limit
+}
+
 // statx is the number of the system call statx(2), which package syscall lacks.
 var statx = map[string]uintptr{
 	"386": 383, "amd64": 332, "arm": 397, "arm64": 291, "loong64": 291, "riscv64": 291,

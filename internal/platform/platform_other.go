@@ -28,6 +28,9 @@ func Links(fs.FileInfo) uint64 { return 1 }
 // Network is never called where there is no BootID.
 func Network(*os.File) string { return "" }
 
+// Full is never called where there is no BootID.
+func Full(string) bool { return false }
+
 // Owner returns the effective user ID of this process in place of the file's owner.
 func Owner(fs.FileInfo) int { return os.Geteuid() }
 

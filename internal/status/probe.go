@@ -2,6 +2,12 @@ package status
 
 import "context"
 
+// ProbeKey is the key that the write probe acquires. It is the same for all clients, so that a store
+// keeps at most one counter for it. The suffix hides it from quorum list of earlier releases.
+//
+// If a store can grant this key while it must reject others, it checks for that condition first.
+const ProbeKey = "#write-probe#slots"
+
 type withoutProbeKey struct{}
 
 // WithoutProbe returns a context in which Locker.Inspect only reads. It is for callers that need

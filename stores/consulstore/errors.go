@@ -3,6 +3,7 @@ package consulstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // unknownToken appears in the error of a server that does not recognize the ACL token.
@@ -47,6 +49,9 @@ func explain(err error) (_ error, noEffect bool) {
 		return fmt.Errorf("the request exceeded a rate limit; raise limits.rpc_rate on the agent or limits.request_limits on the servers: %w", err), true
 	}
 	text := err.Error()
+	if lacksPermission(err) {
+		err = request.Classify(err, fs.ErrPermission)
+	}
 	for _, r := range rejections {
 		switch {
 		case !strings.Contains(text, r.text):

@@ -3,8 +3,12 @@ package etcdstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // knownErrors lists the remedy for each error. Except for ErrNoSpace, a server returns these errors
@@ -28,6 +32,14 @@ var knownErrors = []struct {
 	{rpctypes.ErrLeaseNotFound, "the etcd lease has expired"},
 }
 
+// errorKinds maps known errors to the errors that they also match.
+var errorKinds = map[error]error{
+	rpctypes.ErrNoSpace:          quorum.ErrNotWritable,
+	rpctypes.ErrPermissionDenied: fs.ErrPermission,
+	rpctypes.ErrUserEmpty:        fs.ErrPermission,
+	rpctypes.ErrAuthFailed:       fs.ErrPermission,
+}
+
 // rejected reports whether err proves that a transaction had no effect.
 func rejected(err error) bool {
 	if errors.Is(err, rpctypes.ErrNoSpace) { // etcd applies the transaction that exceeds the quota
@@ -45,7 +57,7 @@ func rejected(err error) bool {
 func explain(err error) error {
 	for _, r := range knownErrors {
 		if errors.Is(err, r.err) {
-			return fmt.Errorf("%s: %w", r.advice, err)
+			return fmt.Errorf("%s: %w", r.advice, request.Classify(err, errorKinds[r.err]))
 		}
 	}
 	return err

@@ -23,6 +23,7 @@ type machine struct {
 	tryLock   func(*os.File, lockKind) error  // returns errLocked if another file has it
 	network   func(*os.File) string           // name of a network file system, or ""
 	untouched func(*os.File) (yes, sure bool) // whether the directory has never contained a file
+	full      func(path string) bool          // whether the file system has no space left
 	sync      func(*os.File) error
 }
 

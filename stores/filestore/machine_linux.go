@@ -25,6 +25,7 @@ func thisMachine() (*machine, error) {
 		boot: boot, clock: clock.Machine(), wall: time.Now,
 		user: os.Geteuid(), groups: append(groups, os.Getegid()),
 		owner: owner, identity: platform.Identity, tryLock: tryLock, network: platform.Network, untouched: platform.Untouched,
+		full: platform.Full,
 		sync: (*os.File).Sync,
 	}, nil
 }

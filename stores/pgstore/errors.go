@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // remedies maps SQLSTATE codes to advice for the user.
@@ -22,11 +24,17 @@ var remedies = map[string]string{
 	"40001": "repeated serialization failures; set the session's default isolation level to read committed",
 	"42704": "the server does not recognize a DSN parameter",
 	"42501": "the user lacks a permission; grant it USAGE on the schema, SELECT, INSERT and UPDATE on its tables, DELETE on lock and value, and EXECUTE on its functions",
-	"53100": "the server's disk is full",
+	"53100": "the server's disk is full; free some space",
 	"53300": "the server has too many connections; use a smaller pool or a pooler",
 	"55P03": "timed out waiting for the key's row lock",
 	"57P03": "the server is starting up or shutting down",
 	"QRFMT": "the tables were created by an incompatible version; use another schema",
+}
+
+// errorKinds maps SQLSTATE codes to the errors that they match.
+var errorKinds = map[string]error{
+	"25006": quorum.ErrNotWritable, "53100": quorum.ErrNotWritable,
+	"28P01": fs.ErrPermission, "28000": fs.ErrPermission, "42501": fs.ErrPermission,
 }
 
 // explain adds advice to a driver error. It wraps the error with quorum.Undelivered if the request
@@ -62,7 +70,7 @@ func withRemedy(err error) error {
 		}
 	}
 	if advice, ok := remedies[stateOf(err)]; ok {
-		err = fmt.Errorf("%s: %w", advice, err)
+		err = fmt.Errorf("%s: %w", advice, request.Classify(err, errorKinds[stateOf(err)]))
 	}
 	return neterror.ExplainTLS(err)
 }

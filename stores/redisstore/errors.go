@@ -3,6 +3,7 @@ package redisstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // noRecord is the error prefix of a read-only script that finds no record.
@@ -66,6 +68,12 @@ var rejections = []struct {
 	{"RECORD", "the store's record was edited manually or written by an incompatible version; use another prefix or server", false},
 }
 
+// errorKinds maps the codes of rejections to the errors that they match.
+var errorKinds = map[string]error{
+	"READONLY": quorum.ErrNotWritable, "OOM": quorum.ErrNotWritable, "MISCONF": quorum.ErrNotWritable, "NOREPLICAS": quorum.ErrNotWritable,
+	"WRONGPASS": fs.ErrPermission, "NOAUTH": fs.ErrPermission, "NOPERM": fs.ErrPermission,
+}
+
 // explain adds the cause and remedy to a client error. The result is quorum.Undelivered if the
 // request certainly had no effect. That is never certain with a client that retries, because the
 // error may belong to the second attempt.
@@ -84,6 +92,14 @@ func (s *Store) explain(err error) error {
 // err had no effect.
 func (s *Store) translate(err error) (_ error, noEffect bool) {
 	text := err.Error()
+	if deniedInScript.MatchString(text) {
+		err = request.Classify(err, fs.ErrPermission)
+	}
+	for code, kind := range errorKinds {
+		if hasCode(text, code) {
+			err = request.Classify(err, kind)
+		}
+	}
 	switch remedy := sentinelRemedy(err); {
 	case remedy != "":
 		return fmt.Errorf("%s: %w", remedy, err), true

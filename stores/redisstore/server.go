@@ -82,9 +82,11 @@ func (i *serverInfo) readHiddenEviction(ctx context.Context, tx *redis.Tx) error
 // mayEvict reports whether the known settings leave eviction possible.
 func (i *serverInfo) mayEvict() bool { return i.evictionPolicy != noEviction && i.maxMemory != "0" }
 
+const neverFullHint = "never_full=true (DSN) or redisstore.NeverFull (Go)"
+
 // checkServer returns [quorum.ErrUnsupported] if the server cannot keep the store's guarantees.
 func (s *Store) checkServer(info *serverInfo) error {
-	const remedy = "set it to noeviction, or set never_full=true if the memory can never fill up"
+	const remedy = "set it to noeviction or, if memory never fills up, use " + neverFullHint
 	var problem string
 	switch evicts := info.mayEvict() && !s.neverFull; {
 	case info.mode == "sentinel":
@@ -92,13 +94,12 @@ func (s *Store) checkServer(info *serverInfo) error {
 	case info.mode == "cluster" && s.cluster == nil:
 		problem = inCluster
 	case info.runID == unknownRunID && s.guard:
-		problem = "INFO is unavailable or has no run_id, so restarts cannot be detected; use another server, " +
-			"or set vote_after_restart=true if two holders after a restart are acceptable"
+		problem = "INFO has no run_id, so restarts cannot be detected; use another server, or accept two holders after a restart " +
+			"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go)"
 	case evicts && info.evictionPolicy != "":
-		problem = "maxmemory-policy is " + info.evictionPolicy + ", so the server evicts locks and their fencing tokens " +
-			"when its memory is full; " + remedy
+		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; " + remedy
 	case evicts && info.evictedKeys > 0:
-		problem = "the server has evicted keys and does not report its maxmemory-policy; " + remedy
+		problem = "the server has evicted keys and hides its maxmemory-policy; " + remedy
 	default:
 		return nil
 	}
@@ -144,7 +145,7 @@ func (s *Store) serverAdvice(info *serverInfo) (all []string) {
 	case s.neverFull || info.evictionPolicy == noEviction:
 	case info.evictionPolicy == "":
 		all = append(all, "the server does not report its maxmemory-policy; any policy other than noeviction can give a lock "+
-			"two holders; check it with your provider, then set never_full=true")
+			"two holders; check it with your provider, then use "+neverFullHint)
 	default:
 		all = append(all, "maxmemory-policy is "+info.evictionPolicy+": once maxmemory is set, a full server evicts locks and "+
 			"their fencing tokens; set it to noeviction")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/status"
 )
 
 // Store is a quorum member backed by a Redis or Valkey server, a Sentinel deployment or a Cluster.
@@ -157,6 +158,11 @@ func (s *Store) wrap(v verb, key string, err error) error {
 
 // Acquire implements [quorum.Store].
 func (s *Store) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
+	if s.cluster != nil && r.Key == status.ProbeKey {
+		if err := s.checkMemory(ctx, r.Limit/2); err != nil {
+			return quorum.Grant{}, quorum.Undelivered(s.wrap(acquire, r.Key, err))
+		}
+	}
 	g, acks, err := s.vote(ctx, acquire, &r)
 	if err == nil && acks < s.replicas {
 		// A conversion is not rolled back, because a release would end the existing lease.

@@ -5,7 +5,9 @@ import (
 	"os"
 	"strings"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // Errors are identified by SQLite's messages, which all drivers preserve although their error
@@ -14,6 +16,7 @@ const (
 	lockedFile  = "database is locked"
 	lockedTable = "database table is locked"
 	readOnly    = "readonly database"
+	diskFull    = "disk is full"
 	cannotOpen  = "unable to open database file"
 )
 
@@ -23,7 +26,7 @@ var remedies = []struct{ text, advice string }{
 		"or use a dedicated file for locks"},
 	{lockedTable, "another connection in this process has an open transaction; end it or disable the shared cache"},
 	{readOnly, "this user cannot write to the file or to its directory, where SQLite creates its journal"},
-	{"disk is full", "the disk is full; free some space, or held locks will expire after their TTL"},
+	{diskFull, "the disk is full; free some space, or held locks will expire after their TTL"},
 	{cannotOpen, "the directory does not exist, or this user cannot access it or write to it"},
 	{"disk image is malformed", "the file is corrupt; restore or remove it, then run quorum init --forgotten"},
 	{"file is not a database", "the file is corrupt or is not a SQLite database; specify another file"},
@@ -35,6 +38,9 @@ func explain(err error, path string) error {
 	for _, r := range remedies {
 		if !strings.Contains(err.Error(), r.text) {
 			continue
+		}
+		if r.text == readOnly || r.text == diskFull {
+			err = request.Classify(err, quorum.ErrNotWritable)
 		}
 		if r.text == cannotOpen || r.text == readOnly {
 			// SQLite reports the same error for the file and for its directory.

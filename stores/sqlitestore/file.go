@@ -22,6 +22,7 @@ type machine struct {
 	clock   clock.Clock // shared by all processes; includes suspend time
 	wall    func() time.Time
 	network func(dir *os.File) string // the name of a network file system, or ""
+	full    func(path string) bool    // whether the file system has no space left
 }
 
 func thisMachine() (*machine, error) {
@@ -29,7 +30,7 @@ func thisMachine() (*machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &machine{boot: boot, clock: clock.Machine(), wall: time.Now, network: platform.Network}, nil
+	return &machine{boot: boot, clock: clock.Machine(), wall: time.Now, network: platform.Network, full: platform.Full}, nil
 }
 
 var errReplaced = errors.New("the file was removed or replaced after it was opened, " +
