@@ -1,9 +1,11 @@
 package consulstore_test
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -30,10 +32,33 @@ func TestAcceptanceOnACluster(t *testing.T) {
 		p, prefix := testserver.NewProxy(t, agent.Addr), consulstore.Prefix("dropped")
 		acceptance.Cut{Store: store(t, client(t, p.Addr), prefix), Forget: p.Forget, Other: store(t, client(t, limited.Addr), prefix)}.Run(t)
 	})
+	t.Run("suite", func(t *testing.T) {
+		t.Parallel()
+		testSuite(t, agent, testserver.Consul(t), testserver.Consul(t))
+	})
 	t.Run("failover", func(t *testing.T) {
 		t.Parallel()
 		testFailover(t, agent)
 	})
+}
+
+// testSuite runs the checks that every set of stores has to pass. The nodes must belong to different
+// clusters, because one cluster has only one vote.
+func testSuite(t *testing.T, nodes ...*testserver.ConsulNode) {
+	n := 0
+	acceptance.Suite{TTL: 2 * time.Second, New: func(t *testing.T) (members []acceptance.Member) {
+		n++
+		for i, node := range nodes {
+			prefix, addr := fmt.Sprint("suite-", n), node.Addr
+			s := acceptance.Opened(t, consulstore.Opener(), fmt.Sprintf("consul://%s?min-ttl=1s&name=node%d&prefix=%s", addr, i, prefix))
+			members = append(members, acceptance.Member{Store: s, Forget: func() {
+				if _, err := client(t, addr).KV().DeleteTree(prefix+"/", nil); err != nil {
+					t.Fatal(err)
+				}
+			}})
+		}
+		return members
+	}}.Run(t)
 }
 
 // testFailover moves an address away from an agent that keeps its connections open, but
