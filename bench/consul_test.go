@@ -22,7 +22,9 @@ var consulBackend = backend{
 		return count{commands: m.sum("consul_api_http_count"), writes: m.sum("consul_raft_apply"), cpu: m.cpu()}
 	},
 	baselines: func(addr string) []row {
-		return []row{{name: "api.Lock", open: func(s *servers) locks { return consulLocks{consulClient(s.tb, addr), make(chan string, 1024)} }}}
+		return []row{{name: "api.Lock", open: func(s *servers) locks {
+			return consulLocks{consulClient(s.tb, &api.Config{Address: addr}), make(chan string, 1024)}
+		}}}
 	},
 }
 
@@ -35,12 +37,17 @@ func startConsul(tb testing.TB, manyClients bool) string {
 		testserver.ConsulConfig("limits", map[string]any{"http_max_conns_per_client": connections}),
 		testserver.ConsulConfig("telemetry", map[string]any{"prometheus_retention_time": "1h", "disable_hostname": true}),
 	).Addr
-	// Sessions can be created only after the server has registered its own node.
-	sessions := consulClient(tb, addr).Session()
+	awaitConsulSessions(tb, addr)
+	return addr
+}
+
+// awaitConsulSessions waits until an agent can create sessions, which requires its node in the catalog.
+func awaitConsulSessions(tb testing.TB, addr string) {
+	sessions := consulClient(tb, &api.Config{Address: addr}).Session()
 	for began := time.Now(); ; <-time.After(50 * time.Millisecond) {
 		_, _, err := sessions.Create(nil, nil)
 		if err == nil {
-			return addr
+			return
 		}
 		if time.Since(began) > time.Minute {
 			tb.Fatal(err)
@@ -48,8 +55,7 @@ func startConsul(tb testing.TB, manyClients bool) string {
 	}
 }
 
-func consulClient(tb testing.TB, addr string) *api.Client {
-	config := &api.Config{Address: addr}
+func consulClient(tb testing.TB, config *api.Config) *api.Client {
 	c, err := api.NewClient(config)
 	if err != nil {
 		tb.Fatal(err)

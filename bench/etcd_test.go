@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
@@ -24,15 +25,15 @@ var etcdBackend = backend{
 		return count{commands: m.sum("grpc_server_msg_received_total"), writes: m.sum("etcd_server_proposals_committed_total"), cpu: m.cpu()}
 	},
 	baselines: func(addr string) []row {
-		return []row{{name: "concurrency.Mutex", open: func(s *servers) locks { return openEtcdLocks(s.tb, addr) }}}
+		return []row{{name: "concurrency.Mutex", open: func(s *servers) locks { return openEtcdLocks(s.tb, []string{addr}) }}}
 	},
 }
 
 // etcdLocks are the mutexes of etcd's client library. They share one session.
 type etcdLocks struct{ *concurrency.Session }
 
-func openEtcdLocks(tb testing.TB, addr string) locks {
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
+func openEtcdLocks(tb testing.TB, addrs []string, options ...grpc.DialOption) locks {
+	c, err := clientv3.New(clientv3.Config{Endpoints: addrs, DialOptions: options, Logger: zap.NewNop()})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -130,12 +130,17 @@ func (t *setting) spread(row, figure string) float64 {
 
 // ratio returns the median of the per-round ratios between two rows.
 func (t *setting) ratio(row, to, figure string) float64 {
+	return quantile(t.ratios(row, to, figure), 0.5)
+}
+
+// ratios returns the ratio between two rows in each round.
+func (t *setting) ratios(row, to, figure string) []float64 {
 	a, b := t.series(row, figure), t.series(to, figure)
 	var all []float64
 	for i := range min(len(a), len(b)) {
 		all = append(all, a[i]/b[i])
 	}
-	return quantile(all, 0.5)
+	return all
 }
 
 func (t *setting) series(row, figure string) []float64 {

@@ -1,0 +1,57 @@
+//go:build linux
+
+package bench
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+	"google.golang.org/grpc"
+
+	"github.com/quorumlock/quorum/internal/testserver"
+)
+
+// clusters compares quorum with the locks of the client libraries on three-node clusters. Unlike in
+// [backend.compare], the baselines get the connection settings that the stores use for a DSN.
+func clusters(b *testing.B, r *report) {
+	out := newTable(nil, "Cluster", "Workload")
+	out.head = append(out.head, "quorum (locks/s)", "Baseline (locks/s)", "Ratio", "Lowest ratio", "Highest ratio")
+	for _, c := range []struct {
+		backend
+		start func(testing.TB) (addr string, baseline row)
+	}{{etcdBackend, startEtcdCluster}, {consulBackend, startConsulCluster}} {
+		b.Run(c.name, func(b *testing.B) {
+			addr, baseline := c.start(b)
+			c.backend.start = func(testing.TB, bool) string { return addr }
+			ours, label := deploy(b, true, c.backend).row(), c.name
+			workloads(b, start(b, 0, 0), []row{ours, baseline}, 16, func(workload string, t *setting) {
+				ratios := t.ratios(ours.name, baseline.name, "rate")
+				out.add(label, workload, whole(t.median(ours.name, "rate")), whole(t.median(baseline.name, "rate")),
+					twoDecimals(quantile(ratios, 0.5)), twoDecimals(quantile(ratios, 0)), twoDecimals(quantile(ratios, 1)))
+				label = ""
+			})
+		})
+	}
+	r.show("clusters", out)
+}
+
+func startEtcdCluster(tb testing.TB) (addr string, baseline row) {
+	var addrs []string
+	for _, n := range testserver.EtcdCluster(tb, 3, testserver.EtcdDefaultTimeouts, testserver.EtcdFlags("--unsafe-no-fsync=false")) {
+		addrs = append(addrs, n.Addr)
+	}
+	return strings.Join(addrs, ","), row{name: "concurrency.Mutex", open: func(s *servers) locks {
+		return openEtcdLocks(s.tb, addrs, grpc.WithStaticStreamWindowSize(16<<20), grpc.WithStaticConnWindowSize(16<<20))
+	}}
+}
+
+func startConsulCluster(tb testing.TB) (addr string, baseline row) {
+	addr = testserver.ConsulAgent(tb, testserver.ConsulCluster(tb, 3)).Addr
+	awaitConsulSessions(tb, addr)
+	return addr, row{name: "api.Lock", open: func(s *servers) locks {
+		config := &api.Config{Address: addr, Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
+		return consulLocks{consulClient(s.tb, config), make(chan string, 1024)}
+	}}
+}
