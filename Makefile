@@ -31,7 +31,7 @@ test: ## run the unit, property and simulation tests; needs only Go
 test-integration: ## install and test real servers; STORE=redis|postgres|etcd|consul|kubernetes selects one
 	@scripts/test integration $(STORE)
 
-test-matrix: ## test other Redis, Valkey and PostgreSQL versions; needs micromamba; VERSIONS=redis-8 selects one
+test-matrix: ## test other Redis, Valkey, PostgreSQL and etcd versions; needs micromamba; VERSIONS=redis-8 selects one
 	@scripts/test matrix $(VERSIONS)
 
 soak: ## run all tests at full size, which takes an hour or two
@@ -47,7 +47,7 @@ sim-protocol: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORU
 	go test -timeout 10m -v ./internal/sim/...
 
 torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); TTL=3s,6s repeats an inconclusive run
-	@scripts/servers git cc redis $(if $(filter redis,$(STORES)),,postgres etcd consul)
+	@scripts/servers git $(or $(filter etcd consul,$(STORES)),cc redis $(if $(filter redis,$(STORES)),,postgres etcd consul))
 	QUORUM_INTEGRATION=1 QUORUM_TORTURE=$(TIME) QUORUM_TORTURE_SEED=$(SEED) QUORUM_TORTURE_TTL=$(TTL) \
 		go test -vet=off -count=1 -timeout 0 -v -run '^TestTorture$$/$(STORES)' ./internal/test/mixed/torture
 

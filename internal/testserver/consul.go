@@ -30,6 +30,7 @@ type ConsulNode struct {
 	dir     string // consul.json, consul.log and data/
 	gossip  string // the address at which other nodes join
 	options []ConsulOption
+	config  map[string]any
 }
 
 // ConsulOption is an option for [Consul].
@@ -67,24 +68,23 @@ func startConsul(t testing.TB, started func(*ConsulNode) error, options []Consul
 	t.Helper()
 	program := Require(t, "consul")
 	n := &ConsulNode{dir: t.TempDir(), options: options}
-	file := filepath.Join(n.dir, "consul.json")
 	n.process = process{
 		t: t, name: "consul", log: filepath.Join(n.dir, "consul.log"),
 		command: func() *exec.Cmd {
-			cmd := exec.Command(program, "agent", "-config-file", file)
+			cmd := exec.Command(program, "agent", "-config-file", n.configFile())
 			// Capture standard output, because Consul renames a configured log file.
 			return n.logOutput(cmd)
 		},
 		ready: func() error { return started(n) },
 	}
 	t.Cleanup(func() { n.end(syscall.SIGKILL) })
-	n.startOnFreePort(func() { n.configure(file) })
+	n.startOnFreePort(n.configure)
 	n.ready = n.checkReady
 	return n
 }
 
 // configure picks ports and writes the configuration.
-func (n *ConsulNode) configure(file string) {
+func (n *ConsulNode) configure() {
 	n.t.Helper()
 	port, gossip := freePort(n.t), freePort(n.t)
 	n.Name, n.gossip = "node-"+strconv.Itoa(port), net.JoinHostPort(Host(), strconv.Itoa(gossip))
@@ -111,9 +111,18 @@ func (n *ConsulNode) configure(file string) {
 		ports["https"] = port
 		n.AddrTLS = net.JoinHostPort(Host(), strconv.Itoa(port))
 	}
-	text, err := json.Marshal(config)
+	n.config = config
+	n.writeConfig()
+}
+
+func (n *ConsulNode) configFile() string { return filepath.Join(n.dir, "consul.json") }
+
+// writeConfig writes the configuration for the next start.
+func (n *ConsulNode) writeConfig() {
+	n.t.Helper()
+	text, err := json.Marshal(n.config)
 	if err == nil {
-		err = os.WriteFile(file, text, 0o600)
+		err = os.WriteFile(n.configFile(), text, 0o600)
 	}
 	if err != nil {
 		n.t.Fatalf("prepare the Consul directory: %v", err)

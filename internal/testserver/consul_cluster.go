@@ -13,15 +13,20 @@ import (
 // all servers are voters and serve requests. The options apply to every server.
 func ConsulCluster(t testing.TB, size int, options ...ConsulOption) []*ConsulNode {
 	t.Helper()
+	return consulCluster(t, size, func(int) []ConsulOption { return options })
+}
+
+func consulCluster(t testing.TB, size int, options func(server int) []ConsulOption) []*ConsulNode {
+	t.Helper()
 	var nodes []*ConsulNode
-	for range size {
+	for i := range size {
 		nodes = append(nodes, startConsul(t, (*ConsulNode).checkListening, slices.Concat([]ConsulOption{
 			joinConsul(nodes),
 			ConsulConfig("bootstrap_expect", size),
 			// With Consul's default timeouts, a loaded machine does not cause elections.
 			ConsulConfig("performance", map[string]any{"raft_multiplier": 5}),
 			ConsulConfig("autopilot", map[string]any{"server_stabilization_time": "1ms", "last_contact_threshold": "10s"}),
-		}, options)))
+		}, options(i))))
 	}
 	for _, n := range nodes {
 		if err := n.await(); err != nil {

@@ -38,6 +38,11 @@ func EtcdFlags(flags ...string) EtcdOption {
 	return func(n *EtcdNode) { n.flags = append(n.flags, flags...) }
 }
 
+// EtcdDefaultTimeouts restores etcd's default election timeouts, which test servers otherwise shorten.
+func EtcdDefaultTimeouts(n *EtcdNode) {
+	EtcdFlags("--heartbeat-interval=100", "--election-timeout=1000")(n)
+}
+
 // EtcdTLS makes the server accept only TLS, with the given PEM files. Clients need a
 // certificate from the same authority.
 func EtcdTLS(ca, cert, key string) EtcdOption {

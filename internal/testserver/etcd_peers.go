@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"sync"
 	"testing"
 )
@@ -18,15 +19,14 @@ import (
 // The returned function permanently cuts a member off from its peers. Clients can still reach it.
 func IsolableEtcdCluster(t testing.TB, members int, options ...EtcdOption) (nodes []*EtcdNode, isolate func(*EtcdNode)) {
 	t.Helper()
-	network := &peerNetwork{links: map[string]peerLink{}}
-	nodes = EtcdCluster(t, members, append(options, func(n *EtcdNode) { network.add(t, n) })...)
-	return nodes, func(n *EtcdNode) { network.link("http://" + n.advertised).cut() }
+	c := ReplicatedEtcd(t, members, options...)
+	return c.Nodes, func(n *EtcdNode) { c.Isolate(slices.Index(c.Nodes, n)) }
 }
 
-// peerNetwork connects the members of an etcd cluster.
+// peerNetwork connects the members of a cluster.
 type peerNetwork struct {
 	mu    sync.Mutex
-	links map[string]peerLink // by advertised peer URL
+	links map[string]peerLink // by advertised peer URL for etcd, and by host for Consul
 }
 
 // peerLink is the connection of one member to a peerNetwork.
@@ -44,6 +44,13 @@ func (p *peerNetwork) link(peerURL string) peerLink {
 		p.links[peerURL] = l
 	}
 	return l
+}
+
+// restore reverses the cut of a member's link.
+func (p *peerNetwork) restore(peerURL string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.links, peerURL)
 }
 
 // add starts a proxy for the peer address of n, and makes n advertise it.

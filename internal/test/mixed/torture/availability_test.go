@@ -98,7 +98,7 @@ func (c *availabilityCheck) checkOutcome(a attempt, all []attempt, impaired span
 		if !stale && !c.contended(a, all) {
 			return "class", "ErrHeld without a contender"
 		}
-	case class.is("no quorum") && a.Definite >= c.settings.quorum():
+	case class.is("no quorum") && a.Definite >= c.settings.votesNeeded():
 		return "class", "ErrNoQuorum although a quorum responded"
 	}
 	return c.checkError(worker, class, operation)

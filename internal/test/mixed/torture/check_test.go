@@ -25,9 +25,10 @@ func (v *violations) add(check string, at clock.Instant, key, format string, arg
 // checkSafety returns the violations that neither a fault nor a slow machine can excuse. It applies
 // [quorumsim.Overlap] and these checks:
 //
-//	value   a lock value reverted, or a completed Once job ran again
-//	log     quorum check found a problem in the logs
-//	output  a worker printed something, such as a panic
+//	value       a lock value reverted, or a completed Once job ran again
+//	log         quorum check found a problem in the logs
+//	quarantine  a replicated store was quarantined, although no fault makes it lose data
+//	output      a worker printed something, such as a panic
 func (r *record) checkSafety() []quorumsim.Violation {
 	v := violations{r.start, quorumsim.Overlap(r.history())}
 	slices.SortFunc(r.values, func(a, b report.Value) int { return int(a.At - b.At) })
@@ -40,6 +41,11 @@ func (r *record) checkSafety() []quorumsim.Violation {
 	}
 	for _, text := range r.checkLogs() {
 		v.add("log", 0, "", "%s", text)
+	}
+	if r.settings.replicated {
+		for _, q := range r.quarantines {
+			v.add("quarantine", q.At, "", "client %d found the store quarantined", q.Client)
+		}
 	}
 	for client, lines := range r.output {
 		if r.settings.released(r.worker(client)) { // earlier releases do not suppress the log of go-redis

@@ -34,17 +34,18 @@ import (
 
 // cluster holds the servers, the workers and the network between them.
 type cluster struct {
-	t       *testing.T
-	log     *record
-	servers []*server
-	spare   *server // a Redis server for failovers and membership changes
-	flood   []net.Conn
-	proxies [][]*testserver.Proxy // by worker and server; the last row is free of faults
-	workers []*testserver.Program
-	clients []int                // the number of each worker's process
-	locks   *quorum.Locker       // on the last row of proxies
-	watches []context.CancelFunc // of each server
-	probes  sync.WaitGroup       // the goroutines of watches
+	t          *testing.T
+	log        *record
+	servers    []*server
+	spare      *server          // a Redis server for failovers and membership changes
+	replicated *replicatedStore // replaces servers and spare if it is not nil
+	flood      []net.Conn
+	proxies    [][]*testserver.Proxy // by worker and server; the last row is free of faults
+	workers    []*testserver.Program
+	clients    []int                // the number of each worker's process
+	locks      *quorum.Locker       // on the last row of proxies
+	watches    []context.CancelFunc // of each server
+	probes     sync.WaitGroup       // the goroutines of watches
 
 	command       string     // the current CLI
 	dir           string     // contains the lists of stores
@@ -101,16 +102,23 @@ func buildRelease(t *testing.T, release testserver.Release) programs {
 
 func newCluster(t *testing.T, s settings, versions map[testserver.Release]programs) *cluster {
 	rows := s.workers + 1
-	w := &cluster{t: t, clients: upTo(s.workers), spare: newServer(t, "redis"), names: len(s.kinds), log: &record{
+	w := &cluster{t: t, clients: upTo(s.workers), proxies: make([][]*testserver.Proxy, rows), names: len(s.kinds), log: &record{
 		start: clock.Machine().Now(), settings: s,
 		attempts: map[[2]int]attempt{}, calls: map[[2]int]report.Call{},
 		output: map[int][]string{}, killed: map[int]clock.Instant{}, logs: t.TempDir(),
 	}, dsns: make([][]string, rows), newDSNs: make([][]string, rows), command: versions[""].command, dir: t.TempDir(), watches: make([]context.CancelFunc, len(s.kinds))}
-	for _, kind := range s.kinds {
-		w.servers = append(w.servers, newServer(t, kind))
+	if s.replicated {
+		w.replicated = newReplicatedStore(t, s.kinds[0])
+	} else {
+		w.spare = newServer(t, "redis")
+		for _, kind := range s.kinds {
+			w.servers = append(w.servers, newServer(t, kind))
+		}
 	}
 	for i := range rows {
-		w.proxies = append(w.proxies, nil)
+		if s.replicated {
+			w.connectReplicated(i)
+		}
 		for j, server := range w.servers {
 			w.proxies[i] = append(w.proxies[i], testserver.NewProxy(t, server.addr))
 			w.dsns[i] = append(w.dsns[i], server.dsn(w.proxies[i][j], j))
@@ -121,6 +129,9 @@ func newCluster(t *testing.T, s settings, versions map[testserver.Release]progra
 	acceptance.Initialize(t, w.locks)
 	for i := range w.servers {
 		w.watch(i)
+	}
+	if s.replicated {
+		w.watchEndpoints()
 	}
 	resource := w.resource()
 	for i := range s.workers {
@@ -159,7 +170,7 @@ func open(t *testing.T, s settings, dsns ...string) *quorum.Locker {
 			}
 		}
 	}
-	locks, err := quorum.New(set, quorum.TTL(s.ttl), quorum.MaxTTL(s.ttl), quorum.CallLimit(s.ttl/6))
+	locks, err := quorum.New(set, quorum.TTL(s.ttl), quorum.MaxTTL(s.ttl), quorum.CallLimit(s.callLimit()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,6 +240,9 @@ func (w *cluster) run(steps []episode, duration time.Duration) {
 		var began clock.Instant
 		edges = append(edges, edge{e.At, func() {
 			began = clock.Machine().Now()
+			if w.replicated != nil {
+				w.t.Logf("%v: %s for %v (servers %v, workers %v)", began.Sub(w.log.start).Round(time.Millisecond), e.Fault.name, e.Duration.Round(time.Millisecond), e.Servers, e.Workers)
+			}
 			e.Fault.begin(w, e)
 		}}, edge{e.end(), func() {
 			if e.Fault.end != nil {

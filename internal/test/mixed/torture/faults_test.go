@@ -5,6 +5,7 @@ package torture
 import (
 	"context"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,7 +20,11 @@ type fault struct {
 	begin, end  func(w *cluster, e episode)
 	kinds       []string // of the servers that it applies to; nil for all
 	stopsWorker bool
+	degrades    bool // it affects a cluster, and only the outages that the probes measure are excused
+	brief       bool // it lasts for a quarter of the TTL
 }
+
+func (f fault) appliesTo(kind string) bool { return f.kinds == nil || slices.Contains(f.kinds, kind) }
 
 // onProxies returns a fault of the network between workers and servers.
 func onProxies(name string, begin, end func(*testserver.Proxy)) fault {

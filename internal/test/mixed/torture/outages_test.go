@@ -17,12 +17,16 @@ type outage struct {
 // excuses holds, for each worker, the intervals that can explain a failure.
 type excuses struct {
 	unavailable []spans // the worker was not running or could not reach a quorum
-	impaired    []spans // the worker was not running or could not reach some server
+	impaired    []spans // the worker was not running or could not reach some server or cluster member
 }
 
-// injected returns the excuses that follow from the faults that the test caused.
+// injected returns the excuses that follow from the faults that the test caused. They include the
+// measured outages of a replicated store during such a fault, such as an election.
 func (r *record) injected() excuses {
-	return r.excusesOf(slices.DeleteFunc(slices.Clone(r.outages), func(o outage) bool { return o.Measured }))
+	degraded := union(slices.Clone(r.degraded))
+	return r.excusesOf(slices.DeleteFunc(slices.Clone(r.outages), func(o outage) bool {
+		return o.Measured && (o.Server == -1 || !degraded.touches(o.span))
+	}))
 }
 
 // observed returns the excuses that follow from those faults and from all measured delays.
@@ -46,7 +50,7 @@ func (r *record) excusesOf(outages []outage) (e excuses) {
 			faulty = append(faulty, union(s)...)
 		}
 		e.unavailable = append(e.unavailable, union(append(atLeast(len(servers)-r.settings.quorum()+1, faulty), stopped...)))
-		e.impaired = append(e.impaired, union(append(faulty, stopped...)))
+		e.impaired = append(e.impaired, union(slices.Concat(faulty, stopped, r.degraded)))
 	}
 	return e
 }

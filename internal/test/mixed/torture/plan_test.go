@@ -25,10 +25,10 @@ func (e episode) end() time.Duration { return e.At + e.Duration }
 // most a minority of the servers is faulty at a time, and they recover before the next ones fail.
 // No other fault overlaps a membership change.
 func plan(seed uint64, duration time.Duration, s settings) []episode {
-	random := rand.New(rand.NewPCG(seed, 0))
-	between := func(low, high time.Duration) time.Duration {
-		return low + time.Duration(random.Int64N(int64(high-low)))
+	if s.replicated {
+		return planReplicated(seed, duration, s)
 	}
+	random := planner{rand.New(rand.NewPCG(seed, 0))}
 	every := upTo(s.workers)
 	var all []episode
 	for at := s.ttl; at < duration; {
@@ -39,28 +39,41 @@ func plan(seed uint64, duration time.Duration, s settings) []episode {
 			redis := slices.IndexFunc(faulty, func(server int) bool { return s.kinds[server] == "redis" })
 			all = append(all, episode{at, 0, changes[random.IntN(len(changes))], faulty[redis:][:1], every})
 		case kind == 2 || kind == 3:
-			e := episode{at, between(s.ttl/4, 2*s.ttl), blackout, faulty[:s.quorum()+random.IntN(len(s.kinds)-s.quorum()+1)], every}
+			e := episode{at, random.between(s.ttl/4, 2*s.ttl), blackout, faulty[:s.quorum()+random.IntN(len(s.kinds)-s.quorum()+1)], every}
 			all, end = append(all, e), e.end()
 		default:
 			for _, server := range faulty[:len(s.kinds)-s.quorum()] {
-				faults := slices.DeleteFunc(slices.Clone(serverFaults), func(f fault) bool { return f.kinds != nil && !slices.Contains(f.kinds, s.kinds[server]) })
+				faults := slices.DeleteFunc(slices.Clone(serverFaults), func(f fault) bool { return !f.appliesTo(s.kinds[server]) })
 				next := at
 				for range 1 + random.IntN(3) {
-					e := episode{next + between(0, s.ttl), between(0, 3*s.ttl/2), faults[random.IntN(len(faults))], []int{server}, every}
+					e := episode{next + random.between(0, s.ttl), random.between(0, 3*s.ttl/2), faults[random.IntN(len(faults))], []int{server}, every}
 					all, next = append(all, e), e.end()
 				}
 				end = max(end, next)
 			}
 		}
-		for next := at; next < end; {
-			worker := 1 + random.IntN(s.workers-1) // the first worker runs for the whole test
-			e := episode{next + between(0, s.ttl), between(0, 2*s.ttl), workerFaults[random.IntN(len(workerFaults))],
-				random.Perm(len(s.kinds))[:1+random.IntN(len(s.kinds))], []int{worker}}
-			all, next = append(all, e), e.end()
-		}
+		all = append(all, random.workerFaults(at, end, s)...)
 		at = end + recovery(s) + 2*s.ttl
 	}
 	slices.SortStableFunc(all, func(a, b episode) int { return int(a.At - b.At) })
+	return all
+}
+
+// planner makes the random choices of a plan.
+type planner struct{ *rand.Rand }
+
+func (random planner) between(low, high time.Duration) time.Duration {
+	return low + time.Duration(random.Int64N(int64(high-low)))
+}
+
+// workerFaults returns consecutive faults of single workers that cover an interval.
+func (random planner) workerFaults(at, end time.Duration, s settings) (all []episode) {
+	for next := at; next < end; {
+		worker := 1 + random.IntN(s.workers-1) // the first worker runs for the whole test
+		e := episode{next + random.between(0, s.ttl), random.between(0, 2*s.ttl), workerFaults[random.IntN(len(workerFaults))],
+			random.Perm(len(s.kinds))[:1+random.IntN(len(s.kinds))], []int{worker}}
+		all, next = append(all, e), e.end()
+	}
 	return all
 }
 

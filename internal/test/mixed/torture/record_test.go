@@ -28,30 +28,33 @@ type attempt = report.Attempt
 
 // record is the history of a run. It is safe for concurrent use until it is checked.
 type record struct {
-	mu       sync.Mutex
-	start    clock.Instant
-	settings settings
-	attempts map[[2]int]attempt     // by Client and ID
-	calls    map[[2]int]report.Call // by Client and ID
-	writes   quorumsim.History      // that the resource accepted
-	values   []report.Value
-	outages  []outage
-	changes  []span // of membership
-	aborted  error  // why a membership change ended the run early
-	usage    []report.Usage
-	left     []string              // votes that remained on the servers at the end
-	shutdown span                  // from the termination of the current workers until those votes were listed
-	output   map[int][]string      // of the workers, other than reports
-	killed   map[int]clock.Instant // by client
-	logs     string                // the directory of the logs for quorum check
+	mu          sync.Mutex
+	start       clock.Instant
+	settings    settings
+	attempts    map[[2]int]attempt     // by Client and ID
+	calls       map[[2]int]report.Call // by Client and ID
+	writes      quorumsim.History      // that the resource accepted
+	values      []report.Value
+	outages     []outage
+	changes     []span // of membership
+	degraded    []span // when a fault affected a replicated store
+	quarantines []report.Quarantine
+	aborted     error // why a membership change ended the run early
+	usage       []report.Usage
+	left        []string              // votes that remained on the servers at the end
+	shutdown    span                  // from the termination of the current workers until those votes were listed
+	output      map[int][]string      // of the workers, other than reports
+	killed      map[int]clock.Instant // by client
+	logs        string                // the directory of the logs for quorum check
 }
 
 // settings is the configuration of a run.
 type settings struct {
-	kinds    []string // of the servers
-	workers  int
-	releases map[int]testserver.Release // by worker; the others run the current version
-	ttl      time.Duration              // also the MaxTTL
+	kinds      []string // of the servers
+	replicated bool     // the servers are the endpoints of one store; see [replicatedStore]
+	workers    int
+	releases   map[int]testserver.Release // by worker; the others run the current version
+	ttl        time.Duration              // also the MaxTTL
 }
 
 // released reports whether a worker runs an earlier release, of which only safety is checked.
@@ -71,7 +74,14 @@ func (s settings) version(worker int) string {
 }
 
 // starvationLimit returns the longest time for which a free lock may go ungranted.
-func (s settings) starvationLimit() time.Duration { return 4 * s.ttl }
+func (s settings) starvationLimit() time.Duration {
+	if s.replicated { // a new leader restarts the expiry of a dead holder's vote
+		return max(4*s.ttl, 2*s.voteLifetime()+s.ttl)
+	}
+	return 4 * s.ttl
+}
+
+func (s settings) callLimit() time.Duration { return s.ttl / 6 }
 
 // overtakingLimit returns how often a waiter may be overtaken. Requests can overtake each other on
 // the way to the stores, and a waiter can first have to wait for another one in its process.
@@ -88,7 +98,16 @@ func (s settings) voteLifetime() time.Duration {
 	return s.ttl
 }
 
+// quorum returns how many servers a worker must reach.
 func (s settings) quorum() int { return len(s.kinds)/2 + 1 }
+
+// votesNeeded returns how many stores form a quorum.
+func (s settings) votesNeeded() int {
+	if s.replicated {
+		return 1
+	}
+	return s.quorum()
+}
 
 // detectionTime returns how long clients take to notice that a server has recovered.
 func (s settings) detectionTime() time.Duration { return s.ttl * 2 / 3 }
@@ -118,6 +137,8 @@ func (r *record) printed(client int) *lines {
 				r.values = append(r.values, *got.Value)
 			case got.Usage != nil:
 				r.usage = append(r.usage, *got.Usage)
+			case got.Quarantine != nil:
+				r.quarantines = append(r.quarantines, *got.Quarantine)
 			case got.Paused != nil:
 				r.outages = append(r.outages, outage{*got.Paused, r.worker(client), -1, true})
 			case got.Startup != nil:
@@ -183,13 +204,17 @@ func (l *lines) Write(text []byte) (int, error) {
 
 // addEpisode records when an episode happened.
 func (r *record) addEpisode(e episode, when span) {
+	if e.Fault.degrades {
+		r.add(func() { r.degraded = append(r.degraded, when) })
+		return
+	}
 	if e.Fault.stopsWorker { // the probes allow as much time to catch up; see [report.PauseSpan]
 		when.Until = when.Until.Add(r.settings.ttl)
 		r.add(func() { r.outages = append(r.outages, outage{when, e.Workers[0], -1, false}) })
 		return
 	}
 	when.Until = when.Until.Add(r.settings.detectionTime())
-	if len(e.Workers) > 1 { // this includes processes that were started in the meantime
+	if len(e.Workers) > 1 && !r.settings.replicated { // this includes processes that were started in the meantime
 		when.Until = when.Until.Add(recovery(r.settings))
 	}
 	r.add(func() {

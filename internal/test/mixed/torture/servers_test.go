@@ -20,17 +20,9 @@ import (
 // maxClients is the connection limit of each Redis server.
 const maxClients = 400
 
-// process lists the faults that every kind of server supports.
-type process interface {
-	Stall()
-	Resume()
-	Stop()
-	Restart()
-}
-
 // server is the server of one store.
 type server struct {
-	process
+	testserver.Process
 	addr string
 	url  string // DSN without a name
 
@@ -46,13 +38,13 @@ func newServer(t *testing.T, kind string) *server {
 	case "postgres":
 		machine, env := newMachine(t)
 		node := testserver.Postgres(t, testserver.PostgresConfig("fsync = on"), testserver.PostgresEnv(env...))
-		return &server{process: node, addr: node.Addr, url: node.URL() + "&", machine: machine}
+		return &server{Process: node, addr: node.Addr, url: node.URL() + "&", machine: machine}
 	case "etcd":
 		node := testserver.Etcd(t)
-		return &server{process: node, addr: node.Addr, url: "etcd://" + node.Addr + "?"}
+		return &server{Process: node, addr: node.Addr, url: "etcd://" + node.Addr + "?"}
 	case "consul":
 		node := testserver.Consul(t)
-		return &server{process: node, addr: node.Addr, url: "consul://" + node.Addr + "?min-ttl=1s&"}
+		return &server{Process: node, addr: node.Addr, url: "consul://" + node.Addr + "?min-ttl=1s&"}
 	}
 	t.Fatalf("no server of kind %q", kind)
 	return nil
@@ -62,7 +54,7 @@ func newRedis(t *testing.T) *server {
 	machine, env := newMachine(t)
 	node := testserver.Redis(t, testserver.RedisEnv(env...),
 		testserver.RedisConfig("appendonly yes", "appendfsync no", fmt.Sprint("maxclients ", maxClients)))
-	return &server{process: node, addr: node.Addr, url: "redis://" + node.Addr + "?", redis: node, machine: machine}
+	return &server{Process: node, addr: node.Addr, url: "redis://" + node.Addr + "?", redis: node, machine: machine}
 }
 
 // newMachine returns a state file for testdata/machine.c, and the environment variables that apply

@@ -40,5 +40,16 @@ func (r *record) summary(steps []episode) string {
 		longest := r.starved(observed, byKey[key])
 		fmt.Fprintf(&text, "%-12s %8d %8d %8d  %v at %v\n", key, len(byKey[key]), held, lost, longest.Duration().Round(time.Millisecond), max(0, longest.From.Sub(r.start)).Round(time.Millisecond))
 	}
+	if r.settings.replicated { // the log of such a run has the times of the faults
+		for _, key := range slices.Sorted(maps.Keys(byKey)) {
+			for _, a := range byKey[key] {
+				if worker := r.worker(a.Client); a.Class == "lost" && !r.settings.released(worker) {
+					without := observed.unavailable[worker].within(fromTo(a.Ended.Add(-r.settings.ttl), a.Ended))
+					fmt.Fprintf(&text, "worker %d lost %s at %v, after %v of the last TTL without a quorum\n",
+						worker, key, a.Ended.Sub(r.start).Round(time.Second), without.Round(100*time.Millisecond))
+				}
+			}
+		}
+	}
 	return text.String()
 }

@@ -42,10 +42,7 @@ func TestTorture(t *testing.T) {
 	for _, release := range testserver.Releases {
 		versions[release] = buildRelease(t, release)
 	}
-	for name, kinds := range map[string][]string{
-		"redis": {"redis", "redis", "redis", "redis", "redis"},
-		"mixed": {"redis", "redis", "postgres", "etcd", "consul"},
-	} {
+	for name := range setups {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // they mostly wait
 			for _, ttl := range ttls {
@@ -54,7 +51,7 @@ func TestTorture(t *testing.T) {
 				conclusive := false
 				t.Run(fmt.Sprint("TTL=", ttl), func(t *testing.T) {
 					t.Logf("to repeat this run: make torture STORES=%s TIME=%v TTL=%v SEED=%x", name, duration, ttl, seed)
-					reportVerdict(t, torture(t, newSettings(kinds, ttl), versions, seed, duration))
+					reportVerdict(t, torture(t, newSettings(name, ttl), versions, seed, duration))
 					conclusive = true
 				})
 				if conclusive || t.Failed() {
@@ -66,10 +63,22 @@ func TestTorture(t *testing.T) {
 	}
 }
 
+// setups lists the servers for each value of STORES.
+var setups = map[string]settings{
+	"redis":  {kinds: []string{"redis", "redis", "redis", "redis", "redis"}},
+	"mixed":  {kinds: []string{"redis", "redis", "postgres", "etcd", "consul"}},
+	"etcd":   {kinds: []string{"etcd", "etcd", "etcd"}, replicated: true},
+	"consul": {kinds: []string{"consul"}, replicated: true},
+}
+
 // newSettings returns the settings for four current workers and one of each earlier release.
-func newSettings(kinds []string, ttl time.Duration) settings {
-	s := settings{kinds: kinds, ttl: ttl, workers: 4, releases: map[int]testserver.Release{}}
+func newSettings(setup string, ttl time.Duration) settings {
+	s := setups[setup]
+	s.ttl, s.workers, s.releases = ttl, 4, map[int]testserver.Release{}
 	for _, release := range testserver.Releases {
+		if setup == "etcd" && release == testserver.LatestRelease {
+			continue // it mistakes a lagging member for data loss, and quarantines the cluster for all clients
+		}
 		s.releases[s.workers] = release
 		s.workers++
 	}

@@ -25,12 +25,13 @@ type Config struct {
 
 // Report is one line of a worker's output. Exactly one field is set.
 type Report struct {
-	Attempt *Attempt `json:",omitempty"` // replaces earlier reports of this attempt
-	Call    *Call    `json:",omitempty"` // replaces earlier reports of this call
-	Value   *Value   `json:",omitempty"`
-	Usage   *Usage   `json:",omitempty"`
-	Paused  *Span    `json:",omitempty"` // the process was paused or catching up
-	Startup *Span    `json:",omitempty"` // the process was starting and connecting
+	Attempt    *Attempt    `json:",omitempty"` // replaces earlier reports of this attempt
+	Call       *Call       `json:",omitempty"` // replaces earlier reports of this call
+	Value      *Value      `json:",omitempty"`
+	Usage      *Usage      `json:",omitempty"`
+	Quarantine *Quarantine `json:",omitempty"`
+	Paused     *Span       `json:",omitempty"` // the process was paused or catching up
+	Startup    *Span       `json:",omitempty"` // the process was starting and connecting
 }
 
 // Attempt is one call of Acquire and the resulting lease. Its times come from the machine's clock,
@@ -69,6 +70,12 @@ type Value struct {
 	Key string
 	N   int
 	At  clock.Instant
+}
+
+// Quarantine is an observation of a quarantined store.
+type Quarantine struct {
+	Client int
+	At     clock.Instant
 }
 
 // Span is a closed time interval.

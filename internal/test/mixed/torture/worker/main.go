@@ -102,11 +102,17 @@ func (w *worker) open(ctx context.Context, dsns []string) *quorum.Locker {
 	if err != nil {
 		log.Fatal(err)
 	}
-	locks, err := quorum.New(set, quorum.TTL(w.TTL), quorum.MaxTTL(w.TTL), quorum.CallLimit(w.TTL/6), logged())
+	locks, err := quorum.New(set, quorum.TTL(w.TTL), quorum.MaxTTL(w.TTL), quorum.CallLimit(w.TTL/6), logged(), quorum.Observe(w.reportQuarantine))
 	if err != nil {
 		log.Fatal(err)
 	}
 	return locks
+}
+
+func (w *worker) reportQuarantine(e quorum.Event) {
+	if e.Kind == quorum.EventQuarantine {
+		w.print(report.Report{Quarantine: &report.Quarantine{Client: w.Client, At: clock.Machine().Now()}})
+	}
 }
 
 func readDSNs(path string) []string {
