@@ -10,14 +10,16 @@ import (
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/display"
+	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/topology"
 )
 
 // Errors returned when acquiring a lock.
 var (
 	// ErrHeld means that another owner holds the lock. An outage never matches it.
 	ErrHeld = errors.New("quorum: held by another owner")
-	// ErrNoQuorum means that too few stores responded, so the state of the lock is unknown.
-	ErrNoQuorum = errors.New("quorum: too few stores responded")
+	// ErrNoQuorum means that too few stores are available, so the state of the lock is unknown.
+	ErrNoQuorum = errors.New("quorum: too few stores are available")
 	// ErrExpired means that acquiring the lock took longer than its TTL.
 	ErrExpired = errors.New("quorum: acquisition took longer than the TTL")
 	// ErrMismatch means that the stores are configured for different members, a different strategy
@@ -101,7 +103,7 @@ func (e *RefusedError) Error() string {
 	case e.Outcome == OutcomeQuarantined && e.Left <= 0:
 		return "quarantined after possible data loss until enough other stores respond"
 	case e.Outcome == OutcomeQuarantined:
-		return fmt.Sprintf("quarantined for another %v after possible data loss; call Init if the stores are new", display.Remaining(e.Left))
+		return fmt.Sprintf("quarantined for another %v after possible data loss", display.Remaining(e.Left))
 	}
 	return e.Outcome.String()
 }
@@ -172,7 +174,7 @@ func (e *noQuorumError) Error() string {
 	if e.released {
 		return fmt.Sprintf("released, but some members did not acknowledge: %s", voteText(e.votes, display.MaxError))
 	}
-	return fmt.Sprintf("too few members responded: %s", voteText(e.votes, display.MaxError))
+	return fmt.Sprintf("too few members are available: %s", voteText(e.votes, display.MaxError))
 }
 
 // Is matches the members' errors. There is no Unwrap: errors.As must not find a member's
@@ -197,6 +199,8 @@ type OpError struct {
 	Took    time.Duration
 	reasons []error // the sentinel first
 	notRun  bool    // Do did not call its function
+	// oldSet and newSet each need a quorum during a membership change. Otherwise they are nil.
+	oldSet, newSet *topology.Set
 }
 
 // Error returns a single line of at most 1,024 bytes with the operation, key, cause and store
@@ -223,16 +227,51 @@ func (e *OpError) Error() string {
 	case e.Need == 0: // Change lists only unresponsive stores
 		text += ", no response from " + voteText(e.Votes, display.MaxError-len(text))
 	default:
-		text += fmt.Sprintf(" (%d granted, %d needed: ", granted(e.Votes), e.Need)
-		text += voteText(e.Votes, display.MaxError-len(text)-1) + ")"
+		end := ")"
+		if mayBeNew(e.Votes) {
+			end = "; call Init if the stores are new)"
+		}
+		text += " (" + e.counts().Error() + ": "
+		text += voteText(e.Votes, display.MaxError-len(text)-len(end)) + end
 	}
 	text = strings.NewReplacer("\n", " ", "\r", " ", ": quorum: ", ": ").Replace(text)
 	return display.Truncate(strings.ToValidUTF8(text, "?"), display.MaxError)
 }
 
+// counts returns the votes that the operation received and needed.
+func (e *OpError) counts() display.Counts {
+	if e.oldSet == nil {
+		return display.Counts{{Granted: granted(e.Votes), Need: e.Need}}
+	}
+	count := func(name string, set *topology.Set) display.Count {
+		return display.Count{Set: name, Need: set.Rule.Need(), Granted: set.CountMembers(func(leaf int) bool {
+			return slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Store == set.Leaves[leaf].Name && v.Outcome == OutcomeGranted })
+		})}
+	}
+	return display.Counts{count("old", e.oldSet), count("new", e.newSet)}
+}
+
+// mayBeNew reports whether the votes are consistent with stores that were never initialized: most
+// are quarantined, and the responses of the others were not needed.
+func mayBeNew(votes []Vote) bool {
+	quarantined := 0
+	for _, v := range votes {
+		if v.Outcome == OutcomeQuarantined {
+			quarantined++
+		} else if v.Outcome != OutcomeNotAsked && v.Err != fanout.ErrAbandoned {
+			return false
+		}
+	}
+	return quarantined > len(votes)/2
+}
+
 // Unwrap returns the sentinel error, the context's error and the stores' errors.
 func (e *OpError) Unwrap() []error {
-	return append(e.reasons[:len(e.reasons):len(e.reasons)], voteErrors(e.Votes)...)
+	errs := append(e.reasons[:len(e.reasons):len(e.reasons)], voteErrors(e.Votes)...)
+	if e.oldSet != nil && len(e.Votes) > 0 {
+		errs = append(errs, e.counts()) // for the CLI, which formats its own message
+	}
+	return errs
 }
 
 // Is reports whether target is [ErrNotRun] and the error prevented a function from running.

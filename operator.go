@@ -366,7 +366,8 @@ func (b *backend) check(ctx context.Context) error {
 		b.locker.reports.emit(Event{Kind: EventAdvice, Err: errors.New(risk)})
 	}
 	votes := b.checkVotes(ctx)
-	e := &OpError{Op: "check", Need: b.set.shape.Rule.Need(), Votes: votes}
+	e := b.opError("check", "")
+	e.Votes = votes
 	if hasOutcome(votes, OutcomeMismatch) {
 		e.reasons = append(e.reasons, ErrMismatch)
 	}

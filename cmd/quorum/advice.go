@@ -33,7 +33,7 @@ func advice(err error) string {
 	case code == exit.Outage && hasVotes && quarantineAdvice(op.Votes) != "":
 		return quarantineAdvice(op.Votes)
 	case code == exit.Outage:
-		return "run quorum status to see which stores are reachable"
+		return "run quorum status to see the cause and remedy for each store"
 	case op != nil && op.Op == "once" && errors.Is(err, quorum.ErrUnsupported):
 		return "use stores that support lock values, or replace --once with --try -E 0 --min-hold 30s, choosing a duration longer than the clock skew"
 	case errors.Is(err, quorum.ErrHeld):
@@ -44,36 +44,65 @@ func advice(err error) string {
 	return ""
 }
 
-const mismatchAdvice = "configure all clients with the same stores, store names and --max-ttl, or see quorum change --help"
+const mismatchAdvice = "configure all clients with the same stores, store names and --max-ttl; " +
+	"to complete a membership change, configure both sets and run quorum change apply; " +
+	"to share servers with an unrelated service, add a different ?prefix= to the DSNs (?schema= for PostgreSQL)"
 
-const newSetAdvice = "a store that may have lost data is quarantined for up to --max-ttl; " +
-	"if these stores are new, run quorum init"
+const newSetAdvice = "all stores are quarantined: if they are new, run quorum init; " +
+	"if they lost their data, they rejoin --max-ttl after the first attempt to acquire a lock"
 
-// quarantineAdvice returns advice about quarantined stores, or "" if there are none.
+// votesOf returns the votes that stores would cast for a free lock.
+func votesOf(stores []quorum.StoreStatus) []quorum.Vote {
+	votes := make([]quorum.Vote, len(stores))
+	for i, store := range stores {
+		if votes[i].Outcome = quorum.OutcomeOf(store.Err); store.State.QuarantineLeft > 0 {
+			votes[i].Outcome = quorum.OutcomeQuarantined
+		}
+	}
+	return votes
+}
+
+// undecided reports whether a store's response was not needed, so that its state is unknown.
+func undecided(v quorum.Vote) bool {
+	return v.Outcome == quorum.OutcomeNotAsked || isAbandonedCall(v.Err)
+}
+
+// quarantineAdvice returns advice about quarantined stores, or "" if there are none. It suggests
+// quorum init only if no store can have been used.
 func quarantineAdvice(votes []quorum.Vote) string {
-	has := func(outcomes ...quorum.Outcome) bool {
-		return slices.ContainsFunc(votes, func(v quorum.Vote) bool { return slices.Contains(outcomes, v.Outcome) })
+	quarantined, failed := 0, false
+	for _, v := range votes {
+		if v.Outcome == quorum.OutcomeQuarantined {
+			quarantined++
+		}
+		failed = failed || (v.Outcome == quorum.OutcomeUnknown || v.Outcome == quorum.OutcomeUndelivered) && !undecided(v)
 	}
 	switch {
-	case !has(quorum.OutcomeQuarantined):
+	case quarantined == 0:
 		return ""
-	case !has(quorum.OutcomeGranted, quorum.OutcomeContended):
+	case quarantined == len(votes):
 		return newSetAdvice
-	case has(quorum.OutcomeUnknown, quorum.OutcomeUndelivered):
+	case failed:
 		return "a restarted store rejoins automatically after --max-ttl if the unreachable stores recover, " +
 			"or after twice that time if they do not; you can replace an unreachable store with a new server of the same name"
 	}
 	return "a restarted store rejoins automatically within --max-ttl"
 }
 
-// withChangeAdvice adds membership change instructions to a mismatch error, if any apply. Other errors
-// and nil are returned unchanged.
+// withChangeAdvice adds the advice for which the stores must be queried: about a membership change,
+// and about a quarantine that may affect all of them. Other errors and nil are returned unchanged.
 func (s *session) withChangeAdvice(ctx context.Context, err error) error {
 	if s.next != nil && (errors.Is(err, quorum.ErrMismatch) || errors.Is(err, quorum.ErrNoQuorum) && s.Locker != s.set.locker) {
 		return &advisedError{err, "a membership change is configured; run quorum change to see the next step"}
 	}
 	if errors.Is(err, quorum.ErrMismatch) {
 		if next := s.changeAdvice(ctx); next != "" {
+			return &advisedError{err, next}
+		}
+	}
+	if op, ok := errors.AsType[*quorum.OpError](err); ok && errors.Is(err, quorum.ErrNoQuorum) &&
+		quarantineAdvice(op.Votes) != "" && slices.ContainsFunc(op.Votes, undecided) {
+		if next := quarantineAdvice(votesOf(s.storeStatuses(ctx))); next != "" {
 			return &advisedError{err, next}
 		}
 	}
@@ -102,7 +131,7 @@ func (s *session) changeAdvice(ctx context.Context) string {
 	if len(mismatched) == len(stores) || !s.formSet(ctx, mismatched) {
 		return ""
 	}
-	return fmt.Sprintf("the set previously consisted of %s; to migrate to all %d stores, run this while no locks are held: %s",
+	return fmt.Sprintf("the set previously consisted of %s; to migrate to all %d stores, configure both sets on any running clients and run: %s",
 		strings.Join(names, ", "), len(stores), s.set.changeCommand(mismatched))
 }
 
@@ -138,7 +167,7 @@ func (s *storeSet) changeCommand(mismatched []string) string {
 		line += " --max-ttl " + s.maxTTL.String()
 	}
 	if storeset.HasPassword(s.DSNs...) {
-		return line + " --stores-file OLD --new-stores-file NEW done, where the files OLD and NEW list the DSNs of the old and new sets"
+		return line + " --stores-file OLD --new-stores-file NEW apply, where the files OLD and NEW list the DSNs of the old and new sets"
 	}
 	for _, dsn := range mismatched {
 		line += " --store " + quote(dsn)
@@ -146,5 +175,5 @@ func (s *storeSet) changeCommand(mismatched []string) string {
 	for _, dsn := range s.DSNs {
 		line += " --new-store " + quote(dsn)
 	}
-	return line + " done"
+	return line + " apply"
 }

@@ -63,6 +63,8 @@ func TestQuarantineAdviceDependsOnVotes(t *testing.T) {
 		want  string // a substring of the advice
 	}{
 		{[]quorum.Outcome{quarantined, quarantined, quarantined}, "run quorum init"},
+		{[]quorum.Outcome{quarantined, unreachable, unreachable}, "of the same name"},
+		{[]quorum.Outcome{quarantined, quarantined, quorum.OutcomeNotAsked}, "rejoins automatically"},
 		{[]quorum.Outcome{granted, quarantined, unreachable}, "of the same name"},
 		{[]quorum.Outcome{granted, quarantined, quarantined}, "rejoins automatically"},
 		{[]quorum.Outcome{granted, unreachable, unreachable}, ""},

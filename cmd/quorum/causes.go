@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/display"
 )
 
 // storeErrors keeps the last informative error of each store. The attempt being reported may have
@@ -98,10 +99,14 @@ func (s *storeErrors) cause(v quorum.Vote) string {
 func tlsAdvice(store string, err error) string {
 	scheme, _, _ := strings.Cut(store, "://")
 	unresponsive := isTimeout(err) || view.AsTimeout(err) != nil
-	if unresponsive && (scheme == "rediss" || scheme == "etcds" || scheme == "consuls") {
+	if unresponsive && usesTLS(scheme) {
 		return " (is TLS enabled on the server?)"
 	}
 	return ""
+}
+
+func usesTLS(scheme string) bool {
+	return slices.Contains([]string{"rediss", "valkeys", "etcds", "consuls"}, scheme)
 }
 
 // displayError wraps a library error with a user-facing message.
@@ -139,8 +144,11 @@ func (s *storeErrors) withCauses(err error) error {
 		if op.Took > 0 { // zero means a single query of some stores
 			within = " within " + view.Time(op.Took)
 		}
-		return &displayError{op, fmt.Sprintf("%s: quorum not reached%s (%d granted, %d needed): %s",
-			prefix, within, granted(op.Votes), op.Need, s.causes(op.Votes))}
+		counts, duringChange := errors.AsType[display.Counts](op)
+		if !duringChange {
+			counts = display.Counts{{Granted: granted(op.Votes), Need: op.Need}}
+		}
+		return &displayError{op, fmt.Sprintf("%s: quorum not reached%s (%v): %s", prefix, within, counts, s.causes(op.Votes))}
 	}
 	return err
 }

@@ -51,14 +51,14 @@ func TestTimeoutDoesNotHideEarlierStoreError(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	got = f.causes([]quorum.Vote{{Store: "d", Err: fanout.CallTimeout(0, true, nil)}, {Store: "a", Err: fanout.ErrPending}, {Store: "e", Err: refused}})
-	if want := "d: no answer in time; a, e: connection refused"; got != want {
+	if want := "d: timed out; a, e: connection refused"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	quarantined := func(left time.Duration) error {
 		return &quorum.RefusedError{Outcome: quorum.OutcomeQuarantined, Left: left}
 	}
 	got = f.causes([]quorum.Vote{{Store: "f", Err: quarantined(58647 * time.Millisecond)}, {Store: "g", Err: quarantined(58628 * time.Millisecond)}})
-	if want := "f, g: in quarantine for 59s more"; got != want {
+	if want := "f, g: quarantined for another 59s"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	got = f.causes([]quorum.Vote{{Store: "a", Outcome: quorum.OutcomeNotAsked}, {Store: "b", Err: errors.New("x"), Outcome: quorum.OutcomeUnknown}})
@@ -118,7 +118,7 @@ func TestErrorsAreNotTruncated(t *testing.T) {
 	run(t, set, "run", "key", "--", "true").expect(0)
 	longer := set + " redis://" + testserver.Closed(t)
 	r := run(t, longer, "run", "--wait", "0", "key", "--", "true").expect(exit.Mismatch)
-	if text := r.stderr.String(); strings.Contains(text, "..") || !strings.Contains(text, "it serves a set of a, b, c, d, e alone") {
+	if text := r.stderr.String(); strings.Contains(text, "..") || !strings.Contains(text, "configured for a, b, c, d, e only") {
 		t.Errorf("the error is truncated:\n%s", text)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,10 +39,12 @@ not followed, but do not stop for them:
   quorum change opened    stop serving the old set, copy the values, and open the new set
   quorum change done      serve only the new set
 
+Scripts should use --json, which prints the resulting stage, also if a step fails.
+
 Exit codes:
   0      success; unresponsive stores are listed and catch up when they return
   64     usage error
-  69     too few stores responded, or the values could not be copied
+  69     too few stores are available, or the values could not be copied
   75     apply stopped because some holders have not followed the change
   78     the stores belong to neither set, or it is too late to abandon
   128+n  signal n interrupted apply`
@@ -54,6 +55,7 @@ const applyStep = "apply"
 func newChange() *cobra.Command {
 	var stores storeFlags
 	var wait time.Duration
+	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "change [flags] [apply|abandon|joining|opened|done]",
 		Short: "Change the set of stores while locks are held",
@@ -69,6 +71,7 @@ func newChange() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			c.asJSON = asJSON
 			if len(args) == 0 {
 				return c.show(cmd.Context())
 			}
@@ -85,6 +88,7 @@ func newChange() *cobra.Command {
 	}
 	stores.Register(cmd)
 	stores.registerNext(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "timeout (default: one minute plus twice the longer --max-ttl, or four times for apply)")
 	return cmd
 }
@@ -107,6 +111,7 @@ type setChange struct {
 	between        *quorum.Locker
 	callLimit      time.Duration
 	stdout, stderr io.Writer
+	asJSON         bool
 	oldLeasesEnd   atomic.Pointer[time.Time] // nil until the change waits for the leases of the old set
 }
 
@@ -201,7 +206,8 @@ func (c *setChange) advance(ctx context.Context, step quorum.ChangeStage) (*quor
 	case report == nil:
 		return nil, err
 	case report.Stage < step || step == quorum.ChangeOld && err != nil:
-		if failed := printStages(c.stdout, report); failed != nil {
+		report = c.withCurrentStage(ctx, report)
+		if failed := c.printStages(report, nil); failed != nil {
 			return nil, failed
 		}
 		return nil, stepError(err, step, report)
@@ -248,7 +254,7 @@ func stepError(err error, step quorum.ChangeStage, report *quorum.ChangeReport) 
 	case errors.Is(err, quorum.ErrMismatch):
 		return &advisedError{&displayError{op, view.Reasons(op, quorum.ErrMismatch)}, "run quorum change without arguments for details"}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &advisedError{&displayError{op, fmt.Sprintf("--wait elapsed at stage %s", report.Stage)}, "run the command again with a longer --wait"}
+		return &advisedError{&displayError{op, fmt.Sprintf("--wait elapsed at stage %s", stageText(report))}, "run the command again with a longer --wait"}
 	}
 	return err
 }
@@ -273,85 +279,11 @@ func (c *setChange) warn(ctx context.Context, step, until quorum.ChangeStage) {
 	if step < until {
 		message(c.stderr, "entering stage %s first, which ends the locks of clients that know only the old set", step)
 	}
-	switch text := c.affectedLocks(ctx, report); {
+	switch text := describeHolders(c.affectedHolders(ctx, report)); {
 	case text == "":
 	case report.Stage == quorum.ChangeOld: // clients do not show yet whether they follow
 		message(c.stderr, "warning: this step ends these locks unless their holders know both sets: %s", text)
 	default:
 		message(c.stderr, "warning: this step may end these locks, whose holders have not followed the change: %s", text)
 	}
-}
-
-// print shows the progress of the change and the next step.
-func (c *setChange) print(ctx context.Context, report *quorum.ChangeReport) error {
-	if err := printStages(c.stdout, report); err != nil {
-		return err
-	}
-	if report.Stage >= quorum.ChangeJoining {
-		if text := c.affectedLocks(ctx, report); text != "" {
-			fmt.Fprintf(c.stdout, "\nholders that have not followed the change yet: %s\n", text)
-		}
-	}
-	_, err := fmt.Fprintln(c.stdout, "\nnext: "+nextStep(report))
-	return err
-}
-
-// nextStep returns the operator's instructions for the current stage.
-func nextStep(report *quorum.ChangeReport) string {
-	var retired []string
-	silent, foreign, split := false, false, false
-	for _, s := range report.Stores {
-		split = split || s.Err == nil && s.Stage == quorum.ChangeDone
-		silent, foreign = silent || s.Err != nil, foreign || errors.Is(s.Err, quorum.ErrMismatch)
-		if !s.New {
-			retired = append(retired, s.Name)
-		}
-	}
-	const replace = "replace the old configuration with the new one on every client"
-	switch {
-	case report.Stage != quorum.ChangeNone:
-	case foreign:
-		return "configure the same two sets as the other clients; to cancel a change that was started with a different new set, run quorum change abandon"
-	case silent:
-		return "start the unresponsive stores; if the change is done and the old stores are shut down, " + replace
-	case split:
-		return "both sets are in use, and their locks do not exclude each other: stop any clients that know only one set; " +
-			"if the change has not been applied yet, as after quorum init on the new stores, then run quorum change apply"
-	}
-	switch report.Stage {
-	case quorum.ChangeNone, quorum.ChangeOld:
-		return "configure both sets on every client and run quorum change apply; or remove the new set from every client to keep the old one"
-	case quorum.ChangeJoining:
-		return "make sure that every client knows both sets, then run quorum change apply; or return to the old set with quorum change abandon"
-	case quorum.ChangeJoined:
-		return "run quorum change apply; until then, only clients that know both sets can acquire locks"
-	case quorum.ChangeOpened:
-		return "run quorum change apply to complete the change"
-	}
-	if len(retired) > 0 {
-		return replace + ", then shut down " + strings.Join(retired, ", ")
-	}
-	return replace
-}
-
-func printStages(w io.Writer, report *quorum.ChangeReport) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(table, "stage: %s\n\nSTORE\tSET\tSTAGE\n", report.Stage)
-	for _, s := range report.Stores {
-		set := "new"
-		if s.Old && s.New {
-			set = "both"
-		} else if s.Old {
-			set = "old"
-		}
-		stage := s.Stage.String()
-		if s.Err != nil {
-			stage = strings.Join(strings.Fields(view.RootCause(s.Name, s.Err)), " ")
-			if errors.Is(s.Err, quorum.ErrMismatch) {
-				stage = "belongs to neither set"
-			}
-		}
-		fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, set, stage)
-	}
-	return table.Flush()
 }

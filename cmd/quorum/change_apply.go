@@ -49,7 +49,10 @@ func (c *setChange) apply(ctx context.Context) error {
 		if report.Stage >= step {
 			continue
 		}
-		if err := c.awaitHolders(ctx, report); err != nil {
+		if holders, err := c.awaitHolders(ctx, report); err != nil {
+			if c.asJSON {
+				return errors.Join(err, c.printStages(report, holders))
+			}
 			return err
 		}
 		if report, err = c.advance(ctx, step); err != nil {
@@ -64,10 +67,11 @@ func (c *setChange) apply(ctx context.Context) error {
 // before apply stops. Two are enough to keep it waiting; the third spares a slow client.
 const unmarkedListings = 3
 
-// awaitHolders returns nil once the next stage would end no lock, as far as listings can tell.
-func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeReport) error {
+// awaitHolders returns once the next stage would end no lock, as far as listings can tell. With an
+// error, it returns the holders that prevent that stage.
+func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeReport) ([]lockHolder, error) {
 	if report.Stage != quorum.ChangeOpened && (report.Stage != quorum.ChangeJoining || !c.servesOldSet(report)) {
-		return nil
+		return nil, nil
 	}
 	message(c.stderr, "checking that all holders have followed the change")
 	notices := newReporter(c.stderr)
@@ -78,7 +82,7 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 			break
 		}
 		if err != nil && c.hasPassed(ctx, report.Stage) {
-			return nil
+			return nil, nil
 		}
 		history.add(holders, err)
 		unmarked, moving := history.unmarked(unmarkedListings), history.moving()
@@ -86,11 +90,11 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 		case err != nil:
 			notices.once("waiting for a complete list of the locks: %v", err)
 		case len(unmarked) > 0:
-			return notFollowedError(report.Stage, unmarked)
+			return unmarked, notFollowedError(report.Stage, unmarked)
 		case len(moving) > 0:
 			notices.once("waiting for these locks to move to the new stores: %s", describeHolders(moving))
 		case history.settled():
-			return nil
+			return nil, nil
 		}
 		if !pause(ctx, scaled(listingInterval, c.callLimit)) {
 			break
@@ -100,13 +104,13 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 	const retry = "run quorum change apply again with a longer --wait"
 	if pending := slices.Concat(history.moving(), history.stale(), history.unmarked(2)); len(pending) > 0 {
 		err := fmt.Errorf("%s before these locks moved to the new stores: %s", stopped, describeHolders(pending))
-		return &advisedError{&exit.Error{Code: exit.Held, Err: err}, "check that their holders can reach the new stores, and " + retry}
+		return pending, &advisedError{&exit.Error{Code: exit.Held, Err: err}, "check that their holders can reach the new stores, and " + retry}
 	}
 	if history.err != nil {
 		err := fmt.Errorf("%s without a complete list of the locks: %w", stopped, history.err)
-		return &advisedError{&exit.Error{Code: exit.Outage, Err: err}, "restore those stores and run quorum change apply again"}
+		return nil, &advisedError{&exit.Error{Code: exit.Outage, Err: err}, "restore those stores and run quorum change apply again"}
 	}
-	return &advisedError{&exit.Error{Code: exit.Outage, Err: errors.New(stopped + " before the holders were checked")}, retry}
+	return nil, &advisedError{&exit.Error{Code: exit.Outage, Err: errors.New(stopped + " before the holders were checked")}, retry}
 }
 
 // hasPassed reports whether a concurrent run has advanced the change beyond a stage.
@@ -127,7 +131,7 @@ func (c *setChange) servesOldSet(report *quorum.ChangeReport) bool {
 
 func notFollowedError(stage quorum.ChangeStage, holders []lockHolder) error {
 	err := fmt.Errorf("stopped at stage %s because these holders have not followed the change: %s", stage, describeHolders(holders))
-	next := "configure both sets on those clients or let them finish, then run quorum change apply again; "
+	next := "check that those clients have both sets and can connect to the new stores, or let them finish, then run quorum change apply again; "
 	if stage == quorum.ChangeJoining {
 		next += "or end their locks with quorum change opened; or return to the old set with quorum change abandon"
 	} else {

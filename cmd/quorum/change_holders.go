@@ -84,7 +84,7 @@ func (c *setChange) listHolders(ctx context.Context, stage quorum.ChangeStage) (
 func holdersIn(list *quorum.Listing, isOldQuorum func(has func(store string) bool) bool) (holders []lockHolder) {
 	markers := map[string]marker{}
 	for _, status := range view.Locks(list) {
-		if strings.HasPrefix(status.Key, core.MarkerPrefix) {
+		if view.IsMarker(status) {
 			addMarkers(markers, status)
 			continue
 		}
@@ -216,23 +216,23 @@ func (h *holderHistory) unmarked(n int) []lockHolder {
 	return holders
 }
 
-// affectedLocks describes the locks that the next step may end. It is for warnings, so it accepts
-// incomplete listings.
-func (c *setChange) affectedLocks(ctx context.Context, report *quorum.ChangeReport) string {
+// affectedHolders returns the holders of the locks that the next step may end.
+// It is for warnings, so it accepts incomplete listings.
+func (c *setChange) affectedHolders(ctx context.Context, report *quorum.ChangeReport) []lockHolder {
 	if !slices.Contains([]quorum.ChangeStage{quorum.ChangeOld, quorum.ChangeJoining, quorum.ChangeOpened}, report.Stage) {
-		return ""
+		return nil
 	}
 	var history holderHistory
 	for i := range 2 {
 		if i > 0 && (len(history.latest(""))+len(history.moving()) == 0 || !pause(ctx, listingInterval)) {
-			return ""
+			return nil
 		}
 		limited, cancel := context.WithTimeout(ctx, scaled(countTimeout, c.callLimit))
 		holders, _ := c.listHolders(limited, report.Stage)
 		cancel()
 		history.add(holders, nil)
 	}
-	return describeHolders(append(history.unmarked(2), history.moving()...))
+	return append(history.unmarked(2), history.moving()...)
 }
 
 // describeHolders lists keys with their holders.

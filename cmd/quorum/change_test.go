@@ -32,7 +32,7 @@ func TestChangeMigratesThroughAllStages(t *testing.T) {
 
 	run(t, old, job()...).expect(0)
 	out := move("joining")
-	for _, line := range []string{"stage: joining", "a      old   joining", "b      both  joining", "d      new   joined"} {
+	for _, line := range []string{"stage: joining", "a      old   joining", "b      both  joining", "d      new   joining"} {
 		if !strings.Contains(out, line) {
 			t.Errorf("the output does not contain %q:\n%s", line, out)
 		}

@@ -3,17 +3,17 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -46,6 +46,7 @@ Exit codes:
 		},
 	}
 	stores.Register(cmd)
+	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
@@ -64,8 +65,9 @@ func (s severity) String() string { return [...]string{"problem", "warning", "ok
 // finding is a line of quorum doctor.
 type finding struct {
 	severity severity
-	store    string // empty if the finding concerns the whole set
-	text     string // what was found, and what to do next
+	store    string       // empty if the finding concerns the whole set
+	text     string       // what was found, and what to do next
+	kind     failure.Kind // empty unless the finding is a failure of the store
 }
 
 const (
@@ -107,10 +109,16 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 	}
 	findings := []finding{votingFinding(last)}
 	if text := view.LossText(last); text != "" {
-		findings = append(findings, finding{warning, "", text})
+		findings = append(findings, finding{severity: warning, text: text})
+	}
+	if text := s.unfinishedChangeNote(ctx); text != "" {
+		findings = append(findings, finding{severity: warning, text: text})
+	}
+	if text := s.longHoldNote(ctx, list); text != "" {
+		findings = append(findings, finding{severity: healthy, text: text}) // a long hold may be intended
 	}
 	for k, store := range last.Stores {
-		findings = append(findings, storeFindings(store, members[k], samples[k], list.Stores[k].Err)...)
+		findings = append(findings, storeFindings(last, store, members[k], samples[k], list.Stores[k].Err)...)
 	}
 	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, defaultCallLimit))...)
 	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
@@ -130,32 +138,48 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 	return nil
 }
 
-func votingFinding(status *quorum.Status) finding {
-	if status.LocksOnly {
-		return finding{problem, "", strings.TrimSpace(view.SpareText(status))}
+// longHoldNote returns the [stuckHolderNote] for all locks. first is a listing of at most one.
+func (s *session) longHoldNote(ctx context.Context, first *quorum.Listing) string {
+	if len(first.Names) == 0 {
+		return ""
 	}
-	if status.Spare < 0 {
-		return finding{problem, "", "quorum unavailable: too few voting stores"}
+	ctx, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
+	defer cancel()
+	list, err := s.List(ctx, maxCountedLocks)
+	if err != nil {
+		return ""
 	}
-	return finding{healthy, "", strings.TrimSuffix("quorum available; "+strings.TrimSpace(view.SpareText(status)), "; ")}
+	return stuckHolderNote(view.Locks(list), s.set.maxTTL)
 }
 
-// storeFindings returns the findings for one store. listed is the error from listing its keys.
-func storeFindings(status quorum.StoreStatus, store quorum.Store, samples []sample, listed error) (all []finding) {
+func votingFinding(status *quorum.Status) finding {
+	f, spare := finding{severity: healthy, text: "quorum available"}, view.Terminal{}.Spare(status)
+	switch {
+	case status.LocksOnly:
+		return finding{severity: problem, text: spare}
+	case status.Spare < 0:
+		return finding{severity: problem, text: "quorum unavailable: too few voting stores"}
+	case status.Spare == 0 && slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool { return !view.Votes(s) || s.ValuesErr != nil }):
+		f.severity = warning // unlike a set that has no redundancy by design
+	}
+	if spare != "" {
+		f.text += "; " + spare
+	}
+	return f
+}
+
+// storeFindings returns the findings for one store of a set. listed is the error from listing its keys.
+func storeFindings(set *quorum.Status, status quorum.StoreStatus, store quorum.Store, samples []sample, listed error) (all []finding) {
 	add := func(s severity, format string, args ...any) {
-		all = append(all, finding{s, status.Name, fmt.Sprintf(format, args...)})
+		all = append(all, finding{severity: s, store: status.Name, text: fmt.Sprintf(format, args...)})
 	}
 	switch {
-	case errors.Is(status.Err, quorum.ErrMismatch), errors.Is(status.Err, quorum.ErrUnsupported):
-		add(problem, "%s", view.RootCause(status.Name, status.Err))
-	case errors.Is(status.Err, quorum.ErrNotWritable):
-		add(problem, "does not accept writes: %s", view.RootCause(status.Name, status.Err))
 	case status.Err != nil:
-		add(problem, "not responding: %s; repair the server, or replace it with a new one of the same name", view.RootCause(status.Name, status.Err))
-	case status.State.QuarantineLeft > 0:
-		add(warning, "%s", view.WhyNoVote(status))
+		all = append(all, finding{problem, status.Name, view.DescribeStore(view.Terminal{}, set, status), view.KindOf(status)})
+	case !view.Votes(status):
+		all = append(all, finding{warning, status.Name, view.DescribeStore(view.Terminal{}, set, status), view.KindOf(status)})
 	case status.ValuesErr != nil:
-		add(warning, "%s", view.ValuesText(status))
+		all = append(all, finding{warning, status.Name, view.ValuesText(status), failure.Of(status.ValuesErr)})
 	}
 	if status.ProbeErr != nil {
 		add(warning, "cannot test whether the store accepts writes: %s", view.RootCause(status.Name, status.ProbeErr))
@@ -166,7 +190,8 @@ func storeFindings(status quorum.StoreStatus, store quorum.Store, samples []samp
 		}
 	}
 	if status.Err == nil && listed != nil {
-		add(warning, "cannot list keys, so quorum list may be incomplete: %s", view.RootCause(status.Name, listed))
+		text := "cannot list keys, so quorum list may be incomplete: " + view.RootCause(status.Name, listed)
+		all = append(all, finding{warning, status.Name, text, failure.Of(listed)})
 	}
 	if len(samples) > 0 {
 		median, worst := roundTrips(samples)
@@ -178,7 +203,7 @@ func storeFindings(status quorum.StoreStatus, store quorum.Store, samples []samp
 			add(problem, "clock runs %.1f%% %s than this machine's (limit 1%%), so votes expire at the wrong time; check the server's time synchronization",
 				100*max(rate, -rate), map[bool]string{true: "faster", false: "slower"}[rate > 0])
 		case uncertainty <= maxClockError:
-			add(healthy, "clock rate is within %.1f%% of this machine's", 100*(max(rate, -rate)+uncertainty))
+			add(healthy, "clock rate is within %.1f%% of this machine's", math.Ceil(1000*(max(rate, -rate)+uncertainty))/10)
 		}
 	}
 	return all
@@ -200,15 +225,16 @@ func printDiagnosis(w io.Writer, findings []finding) error {
 // findingJSON is an element of the --json output, which is sorted most severe first. Fields may be
 // added but never removed or redefined.
 type findingJSON struct {
-	Severity string `json:"severity"` // problem, warning, ok
-	Store    string `json:"store,omitempty"`
-	Text     string `json:"text"`
+	Severity string       `json:"severity"` // problem, warning, ok
+	Store    string       `json:"store,omitempty"`
+	Text     string       `json:"text"`
+	Kind     failure.Kind `json:"error_kind,omitempty"`
 }
 
 func printDiagnosisJSON(w io.Writer, findings []finding) error {
 	out := []findingJSON{}
 	for _, f := range findings {
-		out = append(out, findingJSON{f.severity.String(), f.store, f.text})
+		out = append(out, findingJSON{f.severity.String(), f.store, f.text, f.kind})
 	}
 	return writeJSON(w, out)
 }
@@ -263,7 +289,7 @@ const (
 	defaultTTL       = 15 * time.Second // the default of a Locker and of quorum run
 )
 
-// ttlFindings recommends a safe TTL. By default a call times out after TTL/(N+1) with N stores,
+// ttlFindings recommends a minimum TTL. By default a call times out after TTL/(N+1) with N stores,
 // and a lease is renewed every TTL/3. A TTL is considered sufficient if the timeout is twice the
 // slowest observed response, including connection setup.
 func ttlFindings(members []quorum.Store, samples [][]sample, callLimit time.Duration) []finding {
@@ -279,13 +305,13 @@ func ttlFindings(members []quorum.Store, samples [][]sample, callLimit time.Dura
 		return nil // no store responded
 	}
 	if 2*slowest > callLimit {
-		return []finding{{warning, "", fmt.Sprintf("the slowest response took %v, and calls time out after %v: "+
+		return []finding{{severity: warning, text: fmt.Sprintf("the slowest response took %v, and calls time out after %v: "+
 			"check the network and the load, or increase --call-limit (CallLimit in the Go API)", roundDuration(slowest), callLimit)}}
 	}
 	const step = 100 * time.Millisecond
 	ttl := max(minTTL, (2*slowest*time.Duration(len(members)+1) + step - 1).Truncate(step))
 	if ttl > defaultTTL {
-		return []finding{{warning, "", fmt.Sprintf("the smallest safe TTL is %v, which exceeds the default of %v; increase --ttl", ttl, defaultTTL)}}
+		return []finding{{severity: warning, text: fmt.Sprintf("the measured latency requires a TTL of at least %v, which exceeds the default of %v; increase --ttl", ttl, defaultTTL)}}
 	}
-	return []finding{{healthy, "", fmt.Sprintf("the smallest safe TTL is %v at the measured latency; the default is %v", ttl, defaultTTL)}}
+	return []finding{{severity: healthy, text: fmt.Sprintf("the measured latency requires a TTL of at least %v; the default of %v also allows for pauses", ttl, defaultTTL)}}
 }

@@ -16,14 +16,14 @@ import (
 
 func TestDoctorSortsFindingsBySeverity(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
-	run(t, set, "doctor").expect(0).output("ok       quorum available", "store a: median latency ", "smallest safe TTL")
+	run(t, set, "doctor").expect(0).output("ok       quorum available", "store a: median latency ", "requires a TTL of at least")
 	nodes[0].Stop()
 	full := testserver.Redis(t, testserver.RedisConfig("maxmemory-policy allkeys-lru"))
 	if r := run(t, "redis://"+full.Addr, "init", "--yes"); r.code != 0 {
 		t.Fatalf("init: %s", r.stderr)
 	}
 	run(t, "redis://"+full.Addr, "doctor").expect(70).output("warning  store redis://" + full.Addr + ": maxmemory-policy is allkeys-lru")
-	if r := run(t, set, "doctor").expect(70); !strings.HasPrefix(r.stdout.String(), "problem  store a: not responding") {
+	if r := run(t, set, "doctor").expect(70); !strings.HasPrefix(r.stdout.String(), "problem  store a: unreachable") {
 		t.Errorf("the most severe finding is not first:\n%s", r.stdout)
 	}
 	var findings []findingJSON
@@ -31,7 +31,7 @@ func TestDoctorSortsFindingsBySeverity(t *testing.T) {
 	if err := json.Unmarshal([]byte(run(t, set, "doctor", "--json").expect(69).stdout.String()), &findings); err != nil {
 		t.Fatal(err)
 	}
-	if len(findings) < 4 || findings[0].Severity != "problem" || findings[len(findings)-1].Severity != "ok" {
+	if len(findings) < 4 || findings[0].Severity != "problem" || findings[1].Kind != "unreachable" || findings[len(findings)-1].Severity != "ok" {
 		t.Errorf("got %+v", findings)
 	}
 }
@@ -59,7 +59,7 @@ func TestDoctorComparesClocks(t *testing.T) {
 		"fast, high latency": {1.2, 50 * time.Millisecond, "runs 20.0% faster"},
 	} {
 		found := ""
-		for _, f := range storeFindings(quorum.StoreStatus{Name: "a"}, memstore.New("a"), fakeSamples(tc.rate, tc.took), nil) {
+		for _, f := range storeFindings(&quorum.Status{}, quorum.StoreStatus{Name: "a"}, memstore.New("a"), fakeSamples(tc.rate, tc.took), nil) {
 			if strings.Contains(f.text, "clock") {
 				found = f.text
 			}
@@ -70,11 +70,11 @@ func TestDoctorComparesClocks(t *testing.T) {
 	}
 }
 
-func TestDoctorRecommendsSmallestSafeTTL(t *testing.T) {
+func TestDoctorRecommendsMinimumTTL(t *testing.T) {
 	three := []quorum.Store{memstore.New("a"), memstore.New("b"), memstore.New("c")}
 	for took, want := range map[time.Duration]string{
-		time.Millisecond:       "smallest safe TTL is 100ms",
-		30 * time.Millisecond:  "smallest safe TTL is 300ms",
+		time.Millisecond:       "TTL of at least 100ms",
+		30 * time.Millisecond:  "TTL of at least 300ms",
 		501 * time.Millisecond: "increase --call-limit",
 	} {
 		found := ttlFindings(three, [][]sample{fakeSamples(1, took), nil, fakeSamples(1, time.Microsecond)}, defaultCallLimit)
@@ -88,7 +88,7 @@ func TestDoctorRecommendsSmallestSafeTTL(t *testing.T) {
 }
 
 func TestDoctorReportsListingFailures(t *testing.T) {
-	found := storeFindings(quorum.StoreStatus{Name: "a"}, memstore.New("a"), nil, errors.New("NOPERM"))
+	found := storeFindings(&quorum.Status{}, quorum.StoreStatus{Name: "a"}, memstore.New("a"), nil, errors.New("NOPERM"))
 	if len(found) != 1 || found[0].severity != warning || !strings.Contains(found[0].text, "NOPERM") {
 		t.Errorf("got %+v", found)
 	}

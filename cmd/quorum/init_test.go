@@ -135,7 +135,7 @@ func TestInitSuggestsChangeCommandWhenSetGrows(t *testing.T) {
 	run(t, set(1), job...).expect(0)
 	for _, n := range []int{3, 5} {
 		r := run(t, set(n), with("init", "--yes")...).expect(exit.Mismatch)
-		_, line, found := strings.Cut(strings.TrimSpace(r.stderr.String()), fmt.Sprintf("to migrate to all %d stores, run this while no locks are held: quorum ", n))
+		_, line, found := strings.Cut(strings.TrimSpace(r.stderr.String()), fmt.Sprintf("to migrate to all %d stores, configure both sets on any running clients and run: quorum ", n))
 		if !found {
 			t.Fatalf("init of %d stores does not suggest a change command:\n%s", n, r.stderr)
 		}
@@ -164,7 +164,7 @@ func TestInitRejectsAServerFromAnotherSet(t *testing.T) {
 		}
 	}
 	kept := old[0] + " " + named[1] + " " + named[2]
-	if r := run(t, kept, "init", "--yes").expect(exit.Mismatch); !strings.Contains(r.stderr.String(), "run this while no locks are held: quorum change") {
+	if r := run(t, kept, "init", "--yes").expect(exit.Mismatch); !strings.Contains(r.stderr.String(), "configure both sets on any running clients and run: quorum change") {
 		t.Errorf("with the original store name, init does not suggest quorum change:\n%s", r.stderr)
 	}
 	run(t, set, "run", "--try", "key", "--", "true").expect(exit.Mismatch)

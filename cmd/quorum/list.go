@@ -28,10 +28,13 @@ func newList() *cobra.Command {
 of votes. A key with too few votes is not counted as held: either a failed attempt left
 the votes, or the stores with the remaining votes did not respond.
 
+Scripts should use --json. If the output is not a terminal, the columns and state words
+are those of earlier releases.
+
 Exit codes:
   0    the list is complete, or was truncated at --max
   64   usage error
-  69   the list may be incomplete because too few stores responded in time
+  69   the list may be incomplete because too few stores were listed in time
   70   other error
   78   store configuration mismatch`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -58,7 +61,7 @@ Exit codes:
 			if asJSON {
 				err = printListJSON(cmd.OutOrStdout(), list)
 			} else {
-				err = printList(cmd.OutOrStdout(), list)
+				err = printList(cmd.OutOrStdout(), wordingFor(cmd.OutOrStdout()), list)
 			}
 			if err != nil {
 				return err
@@ -92,7 +95,7 @@ func listResult(list *quorum.Listing, limit int, stderr io.Writer) error {
 		case store.Err != nil:
 			message(stderr, "cannot list the keys of store %s: %s", store.Name, view.RootCause(store.Name, store.Err))
 		case store.State.QuarantineLeft > 0:
-			message(stderr, "store %s is quarantined because it may have lost data", store.Name)
+			message(stderr, "store %s is quarantined after possible data loss", store.Name)
 		}
 	}
 	switch {
@@ -105,23 +108,27 @@ func listResult(list *quorum.Listing, limit int, stderr io.Writer) error {
 	return nil
 }
 
-// printList prints the table of locks. Scripts may parse it, so the wording must not change.
-func printList(w io.Writer, list *quorum.Listing) error {
+// printList prints the table of locks.
+func printList(w io.Writer, words view.Wording, list *quorum.Listing) error {
 	locks := view.Locks(list)
 	if len(locks) == 0 {
-		text := "no lock is held"
-		if !list.Complete {
-			text = "no lock was found, and some may be missing"
-		}
-		_, err := fmt.Fprintln(w, text)
-		return err
+		return printLines(w, words.NoLocks(list))
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAME\tHOLDER\tMODE\tTOKEN\tLEFT\tVOTES")
+	fmt.Fprintln(table, words.KeyColumn()+"\tHOLDER\tMODE\tTOKEN\tLEFT\tVOTES")
 	for _, status := range locks {
 		for _, h := range view.VotesByOwner(status) {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%v\t%d of %d%s\n", view.Printable(status.Key), view.Printable(cmp.Or(h.Label, "owner "+h.Owner)),
-				h.Mode, h.Token, h.Left.Round(100*time.Millisecond), len(h.Stores), len(status.Stores), h.Held)
+			holder, votes := cmp.Or(h.Label, "owner "+h.Owner), fmt.Sprintf("%d of %d", len(h.Stores), len(status.Stores))
+			if view.IsMarker(status) {
+				holder = "membership change marker: " + holder
+			}
+			if status.Verdict == quorum.VerdictUnknown {
+				votes += ", " + words.Unknown()
+			} else if !h.Held {
+				votes += ", not locked"
+			}
+			fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%v\t%s\n", view.Printable(status.Key), view.Printable(holder),
+				h.Mode, h.Token, h.Left.Round(100*time.Millisecond), votes)
 		}
 	}
 	return table.Flush()
@@ -146,8 +153,8 @@ type ownerVotesJSON struct {
 }
 
 type listStoreJSON struct {
-	Name  string `json:"name"`
-	Error string `json:"error,omitempty"` // why the store could not list its keys
+	Name      string `json:"name"`
+	errorJSON        // why the store could not list its keys
 }
 
 func printListJSON(w io.Writer, list *quorum.Listing) error {
@@ -160,7 +167,7 @@ func printListJSON(w io.Writer, list *quorum.Listing) error {
 		out.Names = append(out.Names, name)
 	}
 	for _, store := range list.Stores {
-		out.Stores = append(out.Stores, listStoreJSON{store.Name, errorText(store.Err)})
+		out.Stores = append(out.Stores, listStoreJSON{store.Name, newErrorJSON(store.Err)})
 	}
 	return writeJSON(w, out)
 }

@@ -11,8 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/term"
+
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -39,6 +42,41 @@ func printError(stderr io.Writer, err error) {
 		message(stderr, "%v", err)
 	}
 }
+
+// isTerminal reports whether w is a terminal.
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(interface{ Fd() uintptr })
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// wordingFor returns the wording of status and list for their standard output.
+func wordingFor(stdout io.Writer) view.Wording {
+	if isTerminal(stdout) {
+		return view.Terminal{}
+	}
+	return view.Piped{}
+}
+
+// printLines prints the lines that are not empty.
+func printLines(w io.Writer, lines ...string) error {
+	for _, line := range lines {
+		if line == "" {
+			continue
+		}
+		if _, err := fmt.Fprintln(w, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errorJSON is a store's failure in the --json output of any command.
+type errorJSON struct {
+	Error     string       `json:"error,omitempty"`
+	ErrorKind failure.Kind `json:"error_kind,omitempty"`
+}
+
+func newErrorJSON(err error) errorJSON { return errorJSON{errorText(err), failure.Of(err)} }
 
 func errorText(err error) string {
 	if err == nil {

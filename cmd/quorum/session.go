@@ -52,17 +52,17 @@ func (s *storeSet) live() *livesets.Set {
 	return &livesets.Set{Spec: livesets.Spec{Stores: s.DSNs, Strategy: s.strategy, MaxTTL: s.maxTTL}, Store: s.store, Locker: s.locker}
 }
 
-// host returns the address of the named store. It is empty if there is none, or if s is nil.
-func (s *storeSet) host(store string) string {
+// address returns the DSN of the named store. It is zero if there is none, or if s is nil.
+func (s *storeSet) address(store string) url.URL {
 	if s == nil {
-		return ""
+		return url.URL{}
 	}
 	if i := slices.IndexFunc(s.store.Members(), func(m quorum.Store) bool { return m.Name() == store }); i >= 0 {
 		if dsn, err := url.Parse(s.DSNs[i]); err == nil {
-			return dsn.Host
+			return *dsn
 		}
 	}
-	return ""
+	return url.URL{}
 }
 
 // openStoreSet opens the stores selected by flags. The Locker's TTL is at most MaxTTL, which is
@@ -256,8 +256,12 @@ func (s *session) Inspect(ctx context.Context, key string) (*quorum.Status, erro
 	}
 	for i := range status.Stores {
 		store := &status.Stores[i]
-		if host := cmp.Or(s.set.host(store.Name), s.next.host(store.Name)); !strings.Contains(store.Name, host) {
-			store.Err = view.WithHost(store.Err, host)
+		dsn := cmp.Or(s.set.address(store.Name), s.next.address(store.Name))
+		if !strings.Contains(store.Name, dsn.Host) {
+			store.Err = view.WithHost(store.Err, dsn.Host)
+		}
+		if usesTLS(dsn.Scheme) {
+			store.Err = view.OverTLS(store.Err)
 		}
 	}
 	return status, nil

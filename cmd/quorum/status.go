@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -32,11 +31,14 @@ With KEY, show the holder's label, fencing token and time until expiry in each s
 a key used with --slots, show how many slots are held; each is a separate lock named KEY#1,
 KEY#2 and so on. For a --once job, show the last completed tick; --json includes earlier ones.
 
-The last line shows how many more stores may fail or be restarted. A restarted store counts
+status also shows how many more store failures the quorum tolerates. A restarted store counts
 once it can vote and its values, including completed --once jobs, have been restored. With
 --spare, status spends up to 30 seconds restoring them, and the next call resumes the work.
 --spare also requires that KEY, or without KEY every held lock, survives those failures.
 Before you restart the next server, wait for this to succeed: quorum status --spare 1
+
+Scripts should use the exit code or --json. If the output is not a terminal, the verdict,
+columns and state words are those of earlier releases.
 
 Exit codes:
   0    a quorum is available; with KEY, the lock is free
@@ -122,7 +124,10 @@ func (s *session) showStatus(ctx context.Context, key string, wait time.Duration
 	if asJSON {
 		err = printJSON(stdout, status, used, done)
 	} else {
-		err = printTable(stdout, status, used, done)
+		err = printTable(stdout, wordingFor(stdout), status, used, done)
+	}
+	if err == nil && !asJSON && isTerminal(stdout) {
+		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote([]*quorum.Status{status}, 0))
 	}
 	if err != nil {
 		return nil, err
@@ -160,76 +165,22 @@ func (s *session) slots(ctx context.Context, key string) (used slots) {
 	return used
 }
 
-// statusJSON is the --json output. Fields may be added but never removed or redefined.
-type statusJSON struct {
-	Key     string      `json:"key"`
-	Verdict string      `json:"verdict"` // free, held, unknown
-	Spare   int         `json:"spare"`   // how many more stores may fail; -1: locks or values are unavailable
-	Slots   *slots      `json:"slots,omitempty"`
-	Done    []string    `json:"done,omitempty"` // completed ticks of quorum run --once, most recent first
-	Stores  []storeJSON `json:"stores"`
-}
-
-type storeJSON struct {
-	Name             string       `json:"name"`
-	Answered         bool         `json:"answered"`
-	Error            string       `json:"error,omitempty"`
-	Quarantine       bool         `json:"quarantine"`
-	QuarantineLeftMS int64        `json:"quarantine_left_ms,omitempty"` // if 0, the next acquisition ends the quarantine
-	Counter          int64        `json:"counter"`
-	Holders          []holderJSON `json:"holders"`
-}
-
-type holderJSON struct {
-	Owner  string    `json:"owner"` // a digest that identifies the holder
-	Label  string    `json:"label"`
-	Mode   string    `json:"mode"`
-	Token  int64     `json:"token"`
-	Since  time.Time `json:"since"`   // according to the store's clock
-	LeftMS int64     `json:"left_ms"` // until the vote expires, unless it is renewed
-}
-
-func newHolderJSON(h quorum.Holder) holderJSON {
-	return holderJSON{
-		Owner: h.Owner, Label: h.Label, Mode: h.Mode.String(), Token: h.Token, Since: h.Since.UTC(), LeftMS: h.Left.Milliseconds(),
-	}
-}
-
-func printJSON(w io.Writer, status *quorum.Status, used slots, done []string) error {
-	out := statusJSON{Key: status.Key, Verdict: status.Verdict.String(), Spare: status.Spare, Done: done, Stores: []storeJSON{}}
-	if used.Count > 0 {
-		out.Slots = &used
-	}
-	for _, s := range status.Stores {
-		store := storeJSON{
-			Name: s.Name, Answered: s.Err == nil, Quarantine: s.State.Quarantine,
-			QuarantineLeftMS: s.State.QuarantineLeft.Milliseconds(), Counter: s.State.Counter, Holders: []holderJSON{},
-		}
-		if s.Err != nil {
-			store.Error = s.Err.Error()
-		}
-		for _, h := range s.State.Holders {
-			store.Holders = append(store.Holders, newHolderJSON(h))
-		}
-		out.Stores = append(out.Stores, store)
-	}
-	return writeJSON(w, out)
-}
-
-// printTable prints the status of a key. Scripts may parse it, so the wording must not change.
-func printTable(w io.Writer, status *quorum.Status, used slots, done []string) error {
+// printTable prints the status of a key.
+func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slots, done []string) error {
 	fmt.Fprintf(w, "%s: %s\n", view.Printable(status.Key), status.Verdict)
 	if used.Count > 0 {
 		fmt.Fprintf(w, "%d of %d slots are held: see quorum status %s#1 and so on\n", used.Held, used.Count, quote(view.Printable(status.Key)))
-		_, err := fmt.Fprint(w, view.SpareText(status))
-		return err
+		return printLines(w, words.Spare(status))
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "STORE\tHOLDER\tTOKEN\tLEFT")
 	for _, s := range status.Stores {
-		if text := view.WhyNoVote(s); text != "" {
-			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, text)
-		} else if len(s.State.Holders) == 0 {
+		switch {
+		case s.Err != nil:
+			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, words.State(s))
+		case s.State.Quarantine || !view.Votes(s):
+			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, view.DescribeStore(words, status, s))
+		case len(s.State.Holders) == 0:
 			fmt.Fprintf(table, "%s\tfree\t\t\n", s.Name)
 		}
 		for _, h := range s.State.Holders {
@@ -249,10 +200,9 @@ func printTable(w io.Writer, status *quorum.Status, used slots, done []string) e
 	printErrors(w, status)
 	printValueProblems(w, status)
 	if len(done) > 0 {
-		fmt.Fprintf(w, "last done for %s, see quorum run --once\n", view.Printable(done[0]))
+		fmt.Fprintln(w, words.LastTick(view.Printable(done[0])))
 	}
-	_, err := fmt.Fprint(w, view.SpareText(status))
-	return err
+	return printLines(w, words.Spare(status))
 }
 
 // printValueProblems prints the stores that cannot serve values, and a recent loss of values.
@@ -271,7 +221,7 @@ func printValueProblems(w io.Writer, status *quorum.Status) {
 func printErrors(w io.Writer, status *quorum.Status) {
 	for _, s := range status.Stores {
 		if s.Err != nil {
-			fmt.Fprintf(w, "%s: %s\n", s.Name, view.RootCause(s.Name, s.Err))
+			fmt.Fprintf(w, "%s: %s\n", s.Name, view.Diagnose(status, s))
 		}
 	}
 }
@@ -320,7 +270,10 @@ func (s *session) showOverview(ctx context.Context, wait time.Duration, asJSON b
 	if asJSON {
 		err = printOverviewJSON(stdout, status, list)
 	} else {
-		err = printOverview(stdout, status, list)
+		err = printOverview(stdout, wordingFor(stdout), status, list)
+	}
+	if err == nil && !asJSON && isTerminal(stdout) {
+		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote(view.Locks(list), s.set.maxTTL))
 	}
 	if err != nil {
 		return nil, err
@@ -331,108 +284,33 @@ func (s *session) showOverview(ctx context.Context, wait time.Duration, asJSON b
 	return status, s.unknownStatusError(ctx, status, stderr)
 }
 
-// unknownStatusError returns the exit code for an unknown status, and prints advice about any quarantine.
+// unknownStatusError returns the exit code for an unknown status, and prints advice about a mismatch
+// or a quarantine.
 func (s *session) unknownStatusError(ctx context.Context, status *quorum.Status, stderr io.Writer) error {
-	votes := make([]quorum.Vote, len(status.Stores))
-	for i, store := range status.Stores {
-		if errors.Is(store.Err, quorum.ErrMismatch) {
-			message(stderr, "%s", cmp.Or(s.changeAdvice(ctx), mismatchAdvice))
-			return exit.Silent(exit.Mismatch)
-		}
-		votes[i].Outcome = quorum.OutcomeOf(store.Err)
-		if store.State.QuarantineLeft > 0 {
-			votes[i].Outcome = quorum.OutcomeQuarantined
-		}
+	if view.HasMismatch(status.Stores) {
+		message(stderr, "%s", cmp.Or(s.changeAdvice(ctx), mismatchAdvice))
+		return exit.Silent(exit.Mismatch)
 	}
-	if next := quarantineAdvice(votes); next != "" {
+	if next := quarantineAdvice(votesOf(status.Stores)); next != "" {
 		message(stderr, "%s", next)
 	}
 	return exit.Silent(exit.Outage)
 }
 
-// printOverview prints the status of the stores. Scripts may parse it, so the wording must not change.
-func printOverview(w io.Writer, status *quorum.Status, list *quorum.Listing) error {
-	verdict := "locks are given"
-	if !view.CanLock(status) {
-		verdict = "no locks are given"
-	}
-	fmt.Fprintf(w, "%s: %d of %d stores can vote\n", verdict, view.CountVoting(status), len(status.Stores))
+// printOverview prints the status of the stores.
+func printOverview(w io.Writer, words view.Wording, status *quorum.Status, list *quorum.Listing) error {
+	fmt.Fprintln(w, words.Availability(status))
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, store := range status.Stores {
-		text := view.WhyNoVote(store)
-		switch {
-		case store.Err != nil:
-			text += ": " + view.RootCause(store.Name, store.Err)
-		case text == "":
-			text = "votes"
-		}
-		fmt.Fprintf(table, "%s\t%s\n", store.Name, text)
+		fmt.Fprintf(table, "%s\t%s\n", store.Name, view.DescribeStore(words, status, store))
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintln(w, heldText(list))
+	fmt.Fprintln(w, words.Held(list))
 	printValueProblems(w, status)
 	if !view.CanLock(status) {
 		return nil // already reported on the first line
 	}
-	_, err := fmt.Fprint(w, view.SpareText(status))
-	return err
-}
-
-// heldText describes the number of held locks.
-func heldText(list *quorum.Listing) string {
-	held := countHeld(list)
-	atLeast := ""
-	if !list.Complete {
-		atLeast = "at least "
-	}
-	switch {
-	case held == 0 && !list.Complete:
-		return "not known which locks are held: too few stores list them, see quorum list"
-	case held == 0:
-		return "no lock is held"
-	case held == 1:
-		return atLeast + "1 lock is held: see quorum list"
-	}
-	return fmt.Sprintf("%s%d locks are held: see quorum list", atLeast, held)
-}
-
-// countHeld counts the keys that are held with a quorum.
-func countHeld(list *quorum.Listing) (held int) {
-	for _, name := range view.Locks(list) {
-		if name.Verdict == quorum.VerdictHeld {
-			held++
-		}
-	}
-	return held
-}
-
-// overviewJSON is the --json output without a key. Fields may be added but never removed or redefined.
-type overviewJSON struct {
-	Given        bool                `json:"given"`         // a quorum is available for locking
-	Spare        int                 `json:"spare"`         // how many more stores may fail; -1: locks or values are unavailable
-	Held         int                 `json:"held"`          // the number of held locks
-	HeldComplete bool                `json:"held_complete"` // Held is exact rather than a lower bound
-	Stores       []overviewStoreJSON `json:"stores"`
-	ValuesLostAt time.Time           `json:"values_lost_at,omitzero"`
-}
-
-type overviewStoreJSON struct {
-	Name             string `json:"name"`
-	Votes            bool   `json:"votes"`
-	Error            string `json:"error,omitempty"`
-	Quarantine       bool   `json:"quarantine"`
-	QuarantineLeftMS int64  `json:"quarantine_left_ms,omitempty"`
-	ValuesError      string `json:"values_error,omitempty"`
-}
-
-func printOverviewJSON(w io.Writer, status *quorum.Status, list *quorum.Listing) error {
-	out := overviewJSON{Given: view.CanLock(status), Spare: status.Spare, Held: countHeld(list), HeldComplete: list.Complete, ValuesLostAt: status.ValuesLostAt.UTC()}
-	for _, s := range status.Stores {
-		out.Stores = append(out.Stores, overviewStoreJSON{
-			s.Name, view.Votes(s), errorText(s.Err), s.State.Quarantine, s.State.QuarantineLeft.Milliseconds(), errorText(s.ValuesErr),
-		})
-	}
-	return writeJSON(w, out)
+	return printLines(w, words.Spare(status))
 }

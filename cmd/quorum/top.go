@@ -23,7 +23,7 @@ LEFT is the time until a lock expires unless it is renewed. Locks that need atte
 listed first.
 
 If the output is not a terminal, top prints one snapshot, or repeats it with --interval.
-Scripts should use quorum status and quorum list, whose output is stable.
+Scripts should use quorum status --json and quorum list --json.
 
 top never acquires or releases locks. It sends each store at most about 200 requests per
 second, so large numbers of locks are refreshed less often.`,

@@ -43,7 +43,7 @@ func TestTopPrintsPlainTextWithoutTerminal(t *testing.T) {
 	set := stores(t)
 	hold(t, set, "key")
 	r := run(t, set, "top").expect(0)
-	r.output("quorum available", "1 lock is held", "NAME", "key")
+	r.output("quorum available", "1 lock is held", "KEY", "key")
 	if strings.Contains(r.stdout.String(), "\x1b") {
 		t.Errorf("the output contains escape sequences: %q", r.stdout)
 	}

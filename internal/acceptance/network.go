@@ -54,7 +54,7 @@ func (c Cold) Run(t *testing.T) {
 		t.Fatalf("TryAcquire with a connection delay of 600 ms = %v, %v; want ErrNoQuorum", lease, err)
 	}
 	// The lease also tracks the timeout, and may detect it before the call does.
-	if text := err.Error(); !strings.Contains(text, "no answer within 100ms (CallLimit)") && !strings.Contains(text, "no answer in time") {
+	if text := err.Error(); !strings.Contains(text, ": timed out") {
 		t.Errorf("the error does not report a timeout: %v", err)
 	}
 	voted := map[string]bool{}

@@ -14,13 +14,12 @@ var ErrPending error = pendingError{}
 
 type pendingError struct{}
 
-func (pendingError) Error() string { return "no answer yet" }
+func (pendingError) Error() string { return "no response yet" }
 
 // TimedOutAfter is like [TimeoutError.TimedOutAfter].
 func (pendingError) TimedOutAfter() (limit time.Duration, callLimit bool) { return 0, false }
 
-// TimeoutError is the error of a call that timed out. Its message is part of the output of quorum
-// status, so the wording must not change.
+// TimeoutError is the error of a call that timed out.
 type TimeoutError struct {
 	Limit     time.Duration // 0 if it was not a configured timeout
 	callLimit bool          // Limit is the CallLimit option
@@ -37,9 +36,9 @@ func CallTimeout(limit time.Duration, cut bool, err error) error {
 }
 
 func (e *TimeoutError) Error() string {
-	text := "no answer in time"
+	text := "timed out"
 	if e.Limit > 0 {
-		text = fmt.Sprintf("no answer within %v", display.Round(e.Limit))
+		text = fmt.Sprintf("timed out after %v", display.Round(e.Limit))
 		if e.callLimit {
 			text += " (CallLimit)"
 		}
@@ -70,7 +69,7 @@ var ErrAbandoned error = abandonedError{}
 type abandonedError struct{}
 
 func (abandonedError) Error() string {
-	return "not waited for because other stores decided the outcome"
+	return "abandoned because other stores decided the outcome"
 }
 
 // Abandoned is the method by which the CLI identifies the error.

@@ -181,22 +181,28 @@ func (c *change) result() Result {
 		r.Stores = append(r.Stores, s)
 	}
 	if c.machine.Failed() {
-		r.Conflict = c.failure(strings.Join(foreign, ", "))
+		r.Conflict = c.failure(foreign, c.newQuorum(func(i int) bool { return r.Stores[i].Stage == core.ChangeDone }))
 	}
 	return r
 }
 
 // failure explains why the change cannot continue. foreign lists the stores that belong to an
-// unrelated set.
-func (c *change) failure(foreign string) error {
+// unrelated set, and done reports whether the change is complete.
+func (c *change) failure(foreign []string, done bool) error {
+	names, belong := strings.Join(foreign, ", "), "belong"
+	if len(foreign) == 1 {
+		belong = "belongs"
+	}
 	switch {
-	case foreign == "":
+	case len(foreign) == 0 && done:
+		return errors.New("the change is already complete, so it cannot be abandoned; to return to the old set, start a change in the opposite direction")
+	case len(foreign) == 0:
 		return errors.New("the new set may already be in use, so this change cannot be abandoned; complete it, then change back")
 	case c.machine.Rival():
-		return fmt.Errorf("%s: another change from the same set is in progress or was interrupted; complete or abandon that change first", foreign)
+		return fmt.Errorf("%s: another change from the same set is in progress or was interrupted; complete or abandon that change first", names)
 	}
-	return fmt.Errorf("%s belongs to neither the old nor the new set; no further changes were made; "+
-		"if it was added by an unfinished change, abandon that change", foreign)
+	return fmt.Errorf("%s %s to neither the old nor the new set; no further changes were made; "+
+		"if an unfinished change is the cause, abandon that change", names, belong)
 }
 
 // changeTransport adds the records of retired sets to a survey, and keeps a store's values complete

@@ -79,7 +79,7 @@ func (t *Texts[Version]) swap(ctx context.Context, s TextServer[Version], r *quo
 			return nil, err
 		}
 		if !found.Record.Admits(uint64(r.Set)) {
-			return nil, &quorum.RefusedError{Outcome: quorum.OutcomeMismatch, Reason: "it serves another set"}
+			return nil, &quorum.RefusedError{Outcome: quorum.OutcomeMismatch, Reason: "its stored quorum configuration differs"}
 		}
 		if found.now() != old || put == old {
 			return found, nil

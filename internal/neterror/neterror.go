@@ -15,6 +15,12 @@ func NotConnected(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
+// UnreachableError marks a failure to connect for a client library that preserves only its message.
+type UnreachableError struct{ Err error }
+
+func (e *UnreachableError) Error() string { return e.Err.Error() }
+func (e *UnreachableError) Unwrap() error { return e.Err }
+
 // tlsRemedies maps TLS errors to advice. It matches substrings, because most client libraries
 // preserve only the message.
 var tlsRemedies = []struct{ text, advice string }{
@@ -34,12 +40,18 @@ var tlsRemedies = []struct{ text, advice string }{
 
 const noTLS = "the server does not speak TLS on this port"
 
-// ExplainTLS adds advice to a TLS error. It returns other errors unchanged.
+// TLSError marks an error that the TLS settings of the client or the server caused.
+type TLSError struct{ Err error }
+
+func (e *TLSError) Error() string { return e.Err.Error() }
+func (e *TLSError) Unwrap() error { return e.Err }
+
+// ExplainTLS returns a [*TLSError] with advice if err is a TLS error, and otherwise err.
 func ExplainTLS(err error) error {
 	text := err.Error()
 	for _, r := range tlsRemedies {
 		if strings.Contains(text, r.text) {
-			return fmt.Errorf("%s: %w", r.advice, err)
+			return &TLSError{fmt.Errorf("%s: %w", r.advice, err)}
 		}
 	}
 	return err

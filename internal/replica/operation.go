@@ -12,7 +12,7 @@ import (
 
 // Errors of an [Operation].
 var (
-	ErrNoQuorum  = errors.New("too few complete stores responded")
+	ErrNoQuorum  = errors.New("too few stores with complete values are available")
 	ErrOvertaken = errors.New("a later holder has already accessed the value")
 	// ErrIncomplete is the state of a store that may lack values.
 	ErrIncomplete = errors.New("its values have not been restored yet")

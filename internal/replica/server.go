@@ -111,12 +111,12 @@ func decodeValue(text string) (v core.Value, err error) {
 	}
 	parts := strings.SplitN(text, " ", 5)
 	if len(parts) < 5 {
-		return v, errors.New("the value that the store keeps is damaged")
+		return v, errors.New("the stored value is corrupt")
 	}
 	var numbers [4]int64
 	for i := range numbers {
 		if numbers[i], err = strconv.ParseInt(parts[i], 10, 64); err != nil {
-			return v, fmt.Errorf("the value that the store keeps is damaged: %w", err)
+			return v, fmt.Errorf("the stored value is corrupt: %w", err)
 		}
 	}
 	v.Version = core.Version{Token: numbers[0], Seq: uint32(numbers[1]), Nonce: uint32(numbers[2])}

@@ -20,21 +20,26 @@ func NamesSets(reason string) bool { return strings.HasPrefix(reason, "it serves
 
 // Difference describes how the set named in a store's reason differs from s with the given MaxTTL.
 // A store knows only the fingerprint of its set, so Difference compares it with the fingerprints
-// of common misconfigurations, including the strategies in alternatives. The result is part of
-// the output of quorum status, so the wording must not change.
+// of common misconfigurations, including the strategies in alternatives.
 func (s *Set) Difference(reason string, maxTTL time.Duration, alternatives []string) string {
 	reason, _, _ = strings.Cut(reason, " was asked for ")
-	served := fingerprintText.FindAllString(reason, -1)
-	if len(served) == 2 {
-		return "its set of stores is being changed, and this client does not know the new one"
+	var served []uint64
+	for _, text := range fingerprintText.FindAllString(reason, -1) {
+		fingerprint, _ := strconv.ParseUint(text, 16, 64)
+		served = append(served, fingerprint)
 	}
-	const unknown = "it serves another list of stores, other names of them (?name= in a DSN), another strategy or another MaxTTL"
+	unknown := "the stores, their names (?name= in a DSN), the strategy or MaxTTL differ"
+	if len(served) == 2 {
+		if served[0] != ^served[1] { // a complement only marks a finished change that some store missed
+			return "a membership change is in progress, and this client does not have the new set"
+		}
+		unknown = "the set of stores has changed, and this client does not have the current one"
+	}
 	if len(served) == 0 || s.Nested() {
 		return unknown
 	}
-	fingerprint, _ := strconv.ParseUint(served[0], 16, 64)
 	for _, other := range s.likelySets(maxTTL, alternatives) {
-		if other.fingerprint() == fingerprint {
+		if slices.Contains(served, other.fingerprint()) {
 			return other.text
 		}
 	}
@@ -71,13 +76,13 @@ func (s *Set) likelySets(maxTTL time.Duration, alternatives []string) (all []lik
 		all = append(all, likelySet{quoted, strategy, maxTTL, text})
 	}
 	for _, other := range append([]string{strategy}, alternatives...) {
-		text := "it serves the same stores"
+		text := "configured for the same stores"
 		if other != strategy {
-			text += fmt.Sprintf(" with strategy %s in place of %s", other, strategy)
+			text += fmt.Sprintf(" with strategy %s instead of %s", other, strategy)
 		}
 		add(names, other, maxTTL, text)
 		for _, d := range likelyMaxTTLs() {
-			add(names, other, d, text+fmt.Sprintf(" with MaxTTL %s in place of %s", display.Short(d), display.Short(maxTTL)))
+			add(names, other, d, text+fmt.Sprintf(" with MaxTTL %s instead of %s", display.Short(d), display.Short(maxTTL)))
 		}
 	}
 	for _, form := range otherForms {
@@ -85,7 +90,7 @@ func (s *Set) likelySets(maxTTL time.Duration, alternatives []string) (all []lik
 		for i, name := range names {
 			other[i] = form(name)
 		}
-		text := fmt.Sprintf("it serves the same stores by other names, such as %s in place of %s", other[0], names[0])
+		text := fmt.Sprintf("configured for the same stores under other names, such as %s instead of %s", other[0], names[0])
 		add(other, strategy, maxTTL, text)
 	}
 	for subset := 1; len(names) <= 7 && subset < 1<<len(names)-1; subset++ {
@@ -96,7 +101,7 @@ func (s *Set) likelySets(maxTTL time.Duration, alternatives []string) (all []lik
 			}
 		}
 		for _, d := range []time.Duration{maxTTL, time.Minute} {
-			add(some, strategy, d, "it serves a set of "+strings.Join(some, ", ")+" alone")
+			add(some, strategy, d, "configured for "+strings.Join(some, ", ")+" only")
 		}
 	}
 	return all

@@ -78,6 +78,6 @@ func shareServer(a, b string) bool {
 
 // DuplicateReason explains why store a, which is the same server as b, does not vote.
 func DuplicateReason(a, b string) string {
-	return fmt.Sprintf("store %q is the same server as %q and does not vote; copies of one image share a system identifier, "+
-		"so give each its own initdb (PostgreSQL) or cluster token (etcd)", a, b)
+	return fmt.Sprintf("store %q is the same server as %q and does not vote; use separate servers, not databases of one; "+
+		"clones share a system identifier, so give each its own initdb (PostgreSQL) or cluster token (etcd)", a, b)
 }

@@ -127,14 +127,18 @@ func (s *Set) Span(member int) (from, to int) { return s.first[member], s.first[
 // strategies into account. It calls has once for every leaf.
 func (s *Set) IsQuorum(has func(leaf int) bool) bool { return s.isQuorum(has, 0) }
 
-func (s *Set) isQuorum(has func(int) bool, offset int) bool {
-	var votes core.Set
+func (s *Set) isQuorum(has func(int) bool, offset int) bool { return s.Rule.Met(s.voting(has, offset)) }
+
+// CountMembers returns the number of members that vote if the leaves that satisfy has do.
+func (s *Set) CountMembers(has func(leaf int) bool) int { return s.voting(has, 0).Len() }
+
+func (s *Set) voting(has func(int) bool, offset int) (votes core.Set) {
 	for i, m := range s.Members {
 		if leaf := offset + s.first[i]; m.Set == nil && has(leaf) || m.Set != nil && m.Set.isQuorum(has, leaf) {
 			votes = votes.With(i)
 		}
 	}
-	return s.Rule.Met(votes)
+	return votes
 }
 
 // Within maps s onto joint, a flat set that contains all its leaves by name. It returns the

@@ -136,10 +136,12 @@ func unreachable(err error) error {
 	for _, prefix := range []string{"transport: ", "Error while dialing: "} {
 		why = strings.TrimPrefix(why, prefix)
 	}
+	cause := neterror.ExplainTLS(errors.New(why))
 	if strings.HasSuffix(why, "broken pipe") || strings.HasSuffix(why, "connection reset by peer") {
-		why = "the server closed the connection immediately; does it speak TLS on this port? If so, it may require a client certificate: " + why
+		cause = &neterror.TLSError{Err: fmt.Errorf(
+			"the server closed the connection immediately; does it speak TLS on this port? If so, it may require a client certificate: %w", cause)}
 	}
-	return fmt.Errorf("no cluster member is reachable: %w", neterror.ExplainTLS(errors.New(why)))
+	return &neterror.UnreachableError{Err: fmt.Errorf("no cluster member is reachable: %w", cause)}
 }
 
 // probeConnection returns the reason why the client is disconnected, or nil if it has connected in the

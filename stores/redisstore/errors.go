@@ -57,7 +57,7 @@ var rejections = []struct {
 	{"NOPERM", "the user lacks a required permission; see the redisstore package documentation for the ACL rules", false},
 	{"OOM", "the server is out of memory; increase maxmemory or free some memory", false},
 	{"MISCONF", "the server rejects writes because it cannot save to disk; check its disk and its log", false},
-	{"NOREPLICAS", "the server rejects writes because it has too few healthy replicas", false},
+	{"NOREPLICAS", "the server rejects writes because it has too few healthy replicas; restore them or lower min-replicas-to-write", false},
 	{"MASTERDOWN", "the server is a replica that has lost its primary", false},
 	{"LOADING", "the server is still loading its data", false},
 	{"BUSY", "the server is busy with another script", false},

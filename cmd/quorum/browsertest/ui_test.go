@@ -91,8 +91,8 @@ func TestUIShowsStoreAndLockState(t *testing.T) {
 
 	nodes[1].Stop()
 	do("force", "--yes", "--label", "the operator", "nightly-report")
-	waitForText(t, ctx, "Quorum available: 2 of 3 stores can vote", "No other store may fail", "redis-b: no answer",
-		"Quorum: 2 votes, 2 required", "… no response", "nightly-report: forcibly acquired from "+label, "by the operator")
+	waitForText(t, ctx, "Quorum available: 2 of 3 stores can vote", "No redundancy", "redis-b: unreachable",
+		"Quorum: 2 votes, 2 required", "✕ unavailable", "nightly-report: forcibly acquired from "+label, "by the operator")
 	checkLayout(t, ctx, "one-store-down")
 	nodes[2].Stop()
 	waitForText(t, ctx, "Quorum unavailable: 1 of 3 stores can vote", "A quorum requires 2 votes", "quorum lost")

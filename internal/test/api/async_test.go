@@ -221,7 +221,7 @@ func TestLateAsyncCallIsReportedAsTimeout(t *testing.T) {
 			t.Errorf("%v, want ErrNoQuorum", err)
 		}
 		synctest.Wait()
-		if want := "no answer within 1s (CallLimit): connection reset"; len(told) != 3 || told[0] != want || told[2] != want {
+		if want := "timed out after 1s (CallLimit): connection reset"; len(told) != 3 || told[0] != want || told[2] != want {
 			t.Errorf("%q, want three occurrences of %q", told, want)
 		}
 		_ = lease.Release(t.Context())

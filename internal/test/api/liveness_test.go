@@ -315,7 +315,7 @@ func TestColdConnectionIsNeverContention(t *testing.T) {
 		}
 		l := b.locker(quorum.CallLimit(50 * time.Millisecond))
 		_, err := l.TryAcquire(t.Context(), "k")
-		if errors.Is(err, quorum.ErrHeld) || !errors.Is(err, quorum.ErrNoQuorum) || !strings.Contains(err.Error(), "no answer within 50ms (CallLimit)") {
+		if errors.Is(err, quorum.ErrHeld) || !errors.Is(err, quorum.ErrNoQuorum) || !strings.Contains(err.Error(), "timed out after 50ms (CallLimit)") {
 			t.Errorf("cold stores gave %v, want ErrNoQuorum with the timeout that expired", err)
 		}
 	})

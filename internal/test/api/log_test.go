@@ -147,7 +147,7 @@ func TestRenewalRecoveryIsLogged(t *testing.T) {
 		synctest.Wait()
 		lines := slices.DeleteFunc(log.take(), func(line string) bool { return !strings.Contains(line, "renewed") })
 		wantLines(t, "one failure", lines,
-			`level=WARN msg="lock not renewed" key=k token=… left=3.94s error="quorum: extend \"k\": too few stores responded (0 granted, 2 needed: a, b, c: dial tcp 10.0.0.7:6379: connect: connection refused)"`,
+			`level=WARN msg="lock not renewed" key=k token=… left=3.94s error="quorum: extend \"k\": too few stores are available (0 granted, 2 needed: a, b, c: dial tcp 10.0.0.7:6379: connect: connection refused)"`,
 			`level=INFO msg="lock renewed again" key=k token=… left=5.94s`)
 	})
 }

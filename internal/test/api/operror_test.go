@@ -42,7 +42,7 @@ func TestStoreErrorsAreReportedOnceAndInFull(t *testing.T) {
 				return quorum.Undelivered(errors.New("dial tcp 10.0.0.1:6379: connect: connection refused"))
 			}
 			return &quorum.RefusedError{Outcome: quorum.OutcomeQuarantined, Left: time.Minute}
-		}, "c, d, e: quarantined for another 1m after possible data loss; call Init if the stores are new; a, b: " +
+		}, "c, d, e: quarantined for another 1m after possible data loss; a, b: " +
 			"dial tcp 10.0.0.1:6379: connect: connection refused)"},
 		{"a store that names itself, and one whose name ends a word", func(i int) error {
 			return quorum.Undelivered(fmt.Errorf("redis store %s: more: refused", []string{"a", "b", "c", "d", "e"}[i]))
@@ -87,7 +87,7 @@ func TestAbandonedCallIsNotReportedAsTimeout(t *testing.T) {
 			sp.Set(storetest.Always(fault))
 		}
 		_, err := b.locker(quorum.AskOrder(quorum.AllAtOnce)).Force(t.Context(), "k", quorum.Wait(0))
-		if err == nil || !strings.Contains(err.Error(), "c: not waited for because other stores decided the outcome)") {
+		if err == nil || !strings.Contains(err.Error(), "c: abandoned because other stores decided the outcome)") {
 			t.Errorf("two of three stores reject immediately: %v", err)
 		}
 	})
@@ -103,7 +103,7 @@ func TestReadsReportWhichTimeoutExpired(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range status.Stores[:2] {
-			if s.Err == nil || s.Err.Error() != "no answer within 1s (CallLimit)" {
+			if s.Err == nil || s.Err.Error() != "timed out after 1s (CallLimit)" {
 				t.Errorf("unresponsive store %s: %v", s.Name, s.Err)
 			}
 		}
@@ -249,7 +249,7 @@ func TestRollbackPreservesStoreErrors(t *testing.T) {
 			text    string
 		}{
 			{quorum.OutcomeGranted, ""}, {quorum.OutcomeContended, "held by a rival"}, {quorum.OutcomeUnknown, "connection refused"},
-			{quorum.OutcomeUnknown, "no answer"}, {quorum.OutcomeUnknown, "WRONGPASS"},
+			{quorum.OutcomeUnknown, "timed out"}, {quorum.OutcomeUnknown, "WRONGPASS"},
 		} {
 			v := op.Votes[i]
 			if v.Outcome != want.outcome || (v.Err == nil) != (want.text == "") || v.Err != nil && !strings.Contains(v.Err.Error(), want.text) {
@@ -288,7 +288,7 @@ func TestTimeoutErrorQuotesOnlyConfiguredLimit(t *testing.T) {
 		b.spoil[order[1]].Set(storetest.Always(storetest.Hang()))
 		b.spoil[order[2]].Set(storetest.Always(storetest.Hang()))
 		_, err := b.locker(oneByOne, quorum.CallLimit(time.Second), quorum.TTL(1234567890)).TryAcquire(t.Context(), "k")
-		if err == nil || !strings.Contains(err.Error(), "a: no answer in time;") || !strings.Contains(err.Error(), "c: no answer within 1s (CallLimit)") {
+		if err == nil || !strings.Contains(err.Error(), "a: timed out;") || !strings.Contains(err.Error(), "c: timed out after 1s (CallLimit)") {
 			t.Errorf("%v, want the timeout only for the store that had the full time", err)
 		}
 	})

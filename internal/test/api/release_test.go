@@ -139,7 +139,7 @@ func TestRelease(t *testing.T) {
 			}
 			start := time.Now()
 			err := lease.Release(t.Context())
-			if !errors.Is(err, quorum.ErrNoQuorum) || !strings.Contains(err.Error(), "(0 granted, 2 needed: a, b, c: no answer in time)") {
+			if !errors.Is(err, quorum.ErrNoQuorum) || !strings.Contains(err.Error(), "(0 granted, 2 needed: a, b, c: timed out)") {
 				t.Errorf("three frozen stores: %v", err)
 			}
 			within(t, "Release", time.Since(start), 0, 550*time.Millisecond)

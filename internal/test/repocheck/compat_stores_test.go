@@ -98,6 +98,8 @@ func releasedTestOverlay(t *testing.T, release testserver.Release) string {
 				name, _ := filepath.Rel(tree, file)
 				if tree == root {
 					file = "" // no such file, unless the released tree has it
+				} else if strings.HasPrefix(name, "internal/acceptance/") {
+					file = withCurrentMessages(t, file)
 				}
 				replace[filepath.Join(root, name)] = file
 			}
@@ -109,4 +111,21 @@ func releasedTestOverlay(t *testing.T, release testserver.Release) string {
 	}
 	write(t, overlay, string(text))
 	return overlay
+}
+
+// withCurrentMessages returns a copy of a released test helper that expects the current wording of
+// the root module's errors, which is not part of the compatibility promise.
+func withCurrentMessages(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reworded := strings.NewReplacer(`"no answer within `, `"timed out after `, `"no answer in time"`, `": timed out"`).Replace(string(text))
+	if reworded == string(text) {
+		return file
+	}
+	file = filepath.Join(t.TempDir(), filepath.Base(file))
+	write(t, file, reworded)
+	return file
 }

@@ -16,7 +16,7 @@ import (
 // are above the range that most programs use, and follow sysexits.h where applicable.
 const (
 	Usage         = 64  // EX_USAGE: invalid flag, DSN or setting
-	Outage        = 69  // EX_UNAVAILABLE: too few stores responded
+	Outage        = 69  // EX_UNAVAILABLE: too few stores are available
 	Failed        = 70  // EX_SOFTWARE: anything else, such as a failed demo
 	Held          = 75  // EX_TEMPFAIL: another process holds the lock
 	Lost          = 76  // the lock was lost, and the child process was stopped
@@ -30,7 +30,7 @@ const (
 const Help = `Exit codes:
   0..255   the exit code of the child process
   64       invalid flag, DSN or setting
-  69       quorum unavailable: too few stores responded
+  69       quorum unavailable: too few stores are available
   70       other error
   75       the lock is held by another client (change this code with -E)
   76       the lock was lost, and the child process was stopped

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -95,7 +96,7 @@ func storeLines(s *view.Snapshot, width int) []line {
 	var rows [][]string
 	var notes, styles []string
 	for _, store := range s.Stores {
-		took, state := "", store.State
+		took, state := "", stateText(store)
 		if store.State != view.Silent {
 			took = formatDuration(store.Took)
 		}
@@ -107,6 +108,20 @@ func storeLines(s *view.Snapshot, width int) []line {
 		styles = append(styles, map[string]string{view.Silent: red, view.Other: red, view.Quarantined: yellow}[store.State])
 	}
 	return tableLines(columns, rows, notes, styles, width)
+}
+
+func stateText(s view.Store) string {
+	switch {
+	case s.State == view.Voting:
+		return "available"
+	case s.State == view.Quarantined:
+		return "quarantined"
+	case s.State == view.Other:
+		return "misconfigured"
+	case s.Kind == failure.Unreachable, s.Kind == failure.Timeout:
+		return "down"
+	}
+	return "failing"
 }
 
 // tableLines returns a table with a note below each row that has one.
@@ -131,19 +146,19 @@ func lockLines(s *view.Snapshot, width int) []line {
 		return nil
 	}
 	columns := []column{
-		{title: "NAME", minWidth: 20}, {title: "HOLDER", minWidth: 12, head: true}, {title: "AGE", right: true, dropOrder: 2}, {title: "LEFT", right: true},
-		{title: "TOKEN", right: true, dropOrder: 3}, {title: "WAIT", right: true, dropOrder: 1}, {title: "VOTES", dropOrder: 4},
+		{title: "KEY", minWidth: 20}, {title: "HOLDER", minWidth: 12, head: true}, {title: "AGE", right: true, dropOrder: 2}, {title: "LEFT", right: true},
+		{title: "TOKEN", right: true, dropOrder: 4}, {title: "WAITERS", right: true, dropOrder: 1}, {title: "WAITED", right: true, dropOrder: 3}, {title: "VOTES", dropOrder: 5},
 	}
 	var rows [][]string
 	var notes, styles []string
 	for _, l := range s.Locks {
 		for i, h := range l.Holders {
-			name, wait, note, style := l.Name, "", l.Why, ""
+			name, waiters, waited, note, style := l.Name, "", "", l.Why, ""
 			if l.Waiting > 0 {
-				wait = fmt.Sprintf("%d, %s", l.Waiting, formatDuration(l.Waited))
+				waiters, waited = fmt.Sprint(l.Waiting), formatDuration(l.Waited)
 			}
 			if i > 0 {
-				name, wait, note = "", "", ""
+				name, waiters, waited, note = "", "", "", ""
 			}
 			if note != "" {
 				style = yellow
@@ -153,7 +168,8 @@ func lockLines(s *view.Snapshot, width int) []line {
 				holder += " (shared)"
 			}
 			rows = append(rows, []string{
-				name, holder, formatDuration(h.Age.Round(time.Second)), formatDuration(h.Left.Round(time.Second)), fmt.Sprint(h.Token), wait, fmt.Sprintf("%d/%d", h.Votes, len(s.Stores)),
+				name, holder, formatDuration(h.Age.Round(time.Second)), formatDuration(h.Left.Round(time.Second)), fmt.Sprint(h.Token),
+				waiters, waited, fmt.Sprintf("%d/%d", h.Votes, len(s.Stores)),
 			})
 			notes, styles = append(notes, note), append(styles, style)
 		}

@@ -14,10 +14,10 @@ func degradedSnapshot(locks int) *view.Snapshot {
 	at := time.Date(2026, 12, 24, 3, 30, 0, 0, time.UTC)
 	s := &view.Snapshot{
 		At: at, Given: true, Answer: "quorum available: 2 of 3 stores can vote", Need: 2,
-		Spare: "no other store may fail or be restarted now: that would stop all locking", Held: fmt.Sprint(locks, " locks are held"),
+		Spare: "no redundancy: one more failure stops locking", Held: fmt.Sprint(locks, " locks are held"),
 		Stores: []view.Store{
 			{Name: "redis-a", State: view.Voting, Took: 400 * time.Microsecond},
-			{Name: "redis-b", State: view.Silent, Text: "no answer: dial tcp 10.0.0.2:6379: connect: connection refused", Since: at.Add(-26 * time.Hour)},
+			{Name: "redis-b", State: view.Silent, Kind: "unreachable", Text: "unreachable: connection refused at 10.0.0.2:6379", Since: at.Add(-26 * time.Hour)},
 			{Name: "redis-c.eu-central.example.internal", State: view.Voting, Took: 12 * time.Millisecond},
 		},
 		Recent: []view.Change{{At: at, Bad: true, Text: "invoices: forcibly acquired from host-3 pid 7 by the operator; now held by host-4 pid 8"}},
@@ -58,16 +58,15 @@ func TestScreenFitsTerminalSize(t *testing.T) {
 func TestEightyColumnLayout(t *testing.T) {
 	want := strings.TrimPrefix(`
 quorum available: 2 of 3 stores can vote
-no other store may fail or be restarted now: that would stop all locking
+no redundancy: one more failure stops locking
 
 STORE                                LATENCY  STATE
-redis-a                                0.4ms  votes
-redis-b                                       silent since Dec 23 01:30:00
-  no answer: dial tcp 10.0.0.2:6379: connect: connection refused
-redis-c.eu-central.example.internal     12ms  votes
+redis-a                                0.4ms  available
+redis-b                                       down since Dec 23 01:30:00
+  unreachable: connection refused at 10.0.0.2:6379
+redis-c.eu-central.example.internal     12ms  available
 
 3 locks are held
-NAME                   HOLDER          AGE  LEFT            TOKEN    WAIT  VOTES
 `, "\n")
 	var got strings.Builder
 	for _, l := range draw(degradedSnapshot(3), size{80, 24}, 0) {
@@ -76,7 +75,7 @@ NAME                   HOLDER          AGE  LEFT            TOKEN    WAIT  VOTES
 	if !strings.HasPrefix(got.String(), want) {
 		t.Errorf("got:\n%s\nwant:\n%s", got.String(), want)
 	}
-	for _, part := range []string{"\n  not renewed for 9s\n", "402231874551809", "3, 40s", "03:30:00 invoices: forcibly acquired"} {
+	for _, part := range []string{"\n  not renewed for 9s\n", "402231874551809", "WAITERS  WAITED", "      3     40s", "03:30:00 invoices: forcibly acquired"} {
 		if !strings.Contains(got.String(), part) {
 			t.Errorf("%q is missing:\n%s", part, got.String())
 		}

@@ -17,6 +17,7 @@ type TimeoutError struct {
 	Limit     time.Duration // 0 if the operation ended before a configured timeout
 	callLimit bool          // Limit is the CallLimit option
 	host      string        // the server's address; may be empty
+	tls       bool          // the client uses TLS
 	err       error         // the library's error; may be nil
 }
 
@@ -43,15 +44,30 @@ func WithHost(err error, host string) error {
 	return &TimeoutError{Limit: t.Limit, callLimit: t.callLimit, host: host, err: err}
 }
 
+// OverTLS records that a call which timed out used TLS, because a plaintext server ignores the
+// handshake rather than rejecting it. It returns other errors, and nil, unchanged.
+func OverTLS(err error) error {
+	t := AsTimeout(err)
+	if t == nil {
+		return err
+	}
+	return &TimeoutError{Limit: t.Limit, callLimit: t.callLimit, host: t.host, tls: true, err: err}
+}
+
 func (e *TimeoutError) Error() string { return e.text("CallLimit") }
 
 func (e *TimeoutError) Unwrap() error { return e.err }
 
+// TimedOutAfter identifies the error as a timeout, like the method of the library's errors.
+func (e *TimeoutError) TimedOutAfter() (limit time.Duration, callLimit bool) {
+	return e.Limit, e.callLimit
+}
+
 // text formats the timeout, using the given name for the CallLimit option.
 func (e *TimeoutError) text(option string) string {
-	text := "no answer in time"
+	text := "timed out"
 	if e.Limit > 0 {
-		text = fmt.Sprintf("no answer within %v", e.Limit)
+		text = fmt.Sprintf("timed out after %v", e.Limit)
 	}
 	if e.callLimit {
 		text += " (" + option + ")"

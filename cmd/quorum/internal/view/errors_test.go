@@ -12,24 +12,23 @@ import (
 	"github.com/quorumlock/quorum/internal/fanout"
 )
 
-// These strings are part of the output of quorum status.
 func TestRootCauseOfTimeouts(t *testing.T) {
 	timeout := fanout.CallTimeout(time.Second, false, errors.New("inspect"))
 	dial := &net.OpError{Op: "dial", Err: errors.New("i/o timeout")}
 	for want, err := range map[string]error{
-		"no answer within 1s (--call-limit)":             timeout,
-		"no answer within 1s (--call-limit) from h:1":    view.WithHost(timeout, "h:1"),
-		"no answer within 2s":                            &fanout.TimeoutError{Limit: 2 * time.Second},
-		"no answer in time":                              view.WithHost(fanout.CallTimeout(0, true, nil), "h:1"),
-		"no answer yet":                                  fanout.ErrPending,
-		"i/o timeout":                                    view.WithHost(fanout.CallTimeout(time.Second, false, dial), "h:1"),
-		"copy: no answer within 1s (CallLimit): inspect": fmt.Errorf("copy: %w", timeout),
+		"timed out after 1s (--call-limit)":             timeout,
+		"timed out after 1s (--call-limit) from h:1":    view.WithHost(timeout, "h:1"),
+		"timed out after 2s":                            &fanout.TimeoutError{Limit: 2 * time.Second},
+		"timed out":                                     view.WithHost(fanout.CallTimeout(0, true, nil), "h:1"),
+		"no response yet":                               fanout.ErrPending,
+		"i/o timeout":                                   view.WithHost(fanout.CallTimeout(time.Second, false, dial), "h:1"),
+		"copy: timed out after 1s (CallLimit): inspect": fmt.Errorf("copy: %w", timeout),
 	} {
 		if got := view.RootCause("a", err); got != want {
 			t.Errorf("RootCause(%q) = %q, want %q", err, got, want)
 		}
 	}
-	if got, want := view.WithHost(timeout, "h:1").Error(), "no answer within 1s (CallLimit) from h:1"; got != want {
+	if got, want := view.WithHost(timeout, "h:1").Error(), "timed out after 1s (CallLimit) from h:1"; got != want {
 		t.Errorf("WithHost = %q, want %q", got, want)
 	}
 }

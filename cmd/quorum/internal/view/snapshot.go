@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 )
 
 // Snapshot is the state of a set of stores at one time. All strings are printable and free of secrets.
@@ -27,15 +28,16 @@ type Snapshot struct {
 // Store is a store's health.
 type Store struct {
 	Name  string        `json:"name"`
-	State string        `json:"state"` // one of the constants below
-	Text  string        `json:"text"`  // why it does not vote
-	Took  time.Duration `json:"took"`  // the response time
-	Since time.Time     `json:"since"` // when the state was first observed; zero if it has never changed
+	State string        `json:"state"`          // one of the constants below
+	Kind  failure.Kind  `json:"kind,omitempty"` // why it does not vote
+	Text  string        `json:"text"`           // the cause and remedy
+	Took  time.Duration `json:"took"`           // the response time
+	Since time.Time     `json:"since"`          // when the state was first observed; zero if it has never changed
 }
 
 // The states of a store and of its vote for a lock.
 const (
-	Silent      = "silent"      // no response
+	Silent      = "silent"      // the store failed; see Kind
 	Other       = "other"       // configuration mismatch or duplicate server
 	Quarantined = "quarantined" // it may have lost its locks
 	Voting      = "votes"
@@ -81,16 +83,11 @@ func stateOf(s quorum.StoreStatus) string {
 func newStores(status *quorum.Status) []Store {
 	var all []Store
 	for _, s := range status.Stores {
-		text := cmp.Or(WhyNoVote(s), ValuesText(s))
-		if s.Err != nil {
-			cause := RootCause(s.Name, s.Err)
-			if AsTimeout(s.Err) != nil && typedCause(s.Name, s.Err) == "" {
-				text = cause // already says that the store did not respond
-			} else {
-				text += ": " + cause
-			}
+		text := ValuesText(s)
+		if s.Err != nil || s.State.Quarantine {
+			text = DescribeStore(Terminal{}, status, s)
 		}
-		all = append(all, Store{Name: Printable(s.Name), State: stateOf(s), Text: Printable(text), Took: s.Took})
+		all = append(all, Store{Name: Printable(s.Name), State: stateOf(s), Kind: KindOf(s), Text: text, Took: s.Took})
 	}
 	return all
 }
@@ -128,7 +125,7 @@ func newLock(status *quorum.Status, now time.Time) Lock {
 	switch {
 	case l.Held:
 	case status.Verdict == quorum.VerdictUnknown:
-		l.Why = "state unknown: too few stores responded"
+		l.Why = "state unknown: too few stores are available"
 	default:
 		l.Why = "not locked: too few votes"
 	}
@@ -173,29 +170,16 @@ func rank(l Lock) int {
 	return 2
 }
 
-// heldText describes the number of held locks and whether the count is complete.
-func heldText(list *quorum.Listing, limit int) string {
-	held := 0
-	for _, name := range list.Names {
-		if name.Verdict == quorum.VerdictHeld {
-			held++
-		}
-	}
-	text := fmt.Sprintf("%d locks are held", held)
-	switch held {
-	case 0:
-		text = "no locks are held"
-	case 1:
-		text = "1 lock is held"
-	}
-	switch {
-	case list.Complete:
-	case limit > 0 && len(list.Names) >= limit:
-		text = fmt.Sprintf("showing only the first %d locks", limit)
+// heldText describes the number of held locks and whether the count is complete. truncated
+// reports that the listing reached its limit.
+func heldText(list *quorum.Listing, truncated bool) string {
+	switch held := CountHeld(list); {
+	case truncated:
+		return fmt.Sprintf("showing only the first %d locks", len(list.Names))
 	case held == 0:
-		text = "cannot list locks: too few stores responded"
-	default:
-		text = "at least " + text + "; too few stores responded for a complete list"
+		return Terminal{}.Held(list)
+	case !list.Complete:
+		return heldCount(list) + "; too few stores are available for a complete list"
 	}
-	return text
+	return heldCount(list)
 }

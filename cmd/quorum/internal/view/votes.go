@@ -6,18 +6,32 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // OwnerVotes is an owner's votes for a key.
 type OwnerVotes struct {
 	quorum.Holder
 	Stores []string // the stores that granted a vote
-	Held   string   // whether the votes form a quorum
+	Held   bool     // the votes are known to form a quorum
 }
 
 // Locks returns the keys in list, excluding the internal ones that count semaphore slots.
 func Locks(list *quorum.Listing) []*quorum.Status {
 	return slices.DeleteFunc(slices.Clone(list.Names), func(s *quorum.Status) bool { return strings.HasSuffix(s.Key, "#slots") })
+}
+
+// IsMarker reports whether a key is a client's membership change marker rather than a lock.
+func IsMarker(s *quorum.Status) bool { return strings.HasPrefix(s.Key, core.MarkerPrefix) }
+
+// CountHeld counts the locks that are held with a quorum.
+func CountHeld(list *quorum.Listing) (held int) {
+	for _, status := range Locks(list) {
+		if status.Verdict == quorum.VerdictHeld && !IsMarker(status) {
+			held++
+		}
+	}
+	return held
 }
 
 // VotesByOwner returns the holders of a key, most votes first. The remaining time is that of the last
@@ -29,7 +43,7 @@ func VotesByOwner(status *quorum.Status) []*OwnerVotes {
 			i := slices.IndexFunc(all, func(h *OwnerVotes) bool { return h.Owner == holder.Owner })
 			if i < 0 {
 				i = len(all)
-				all = append(all, &OwnerVotes{Holder: holder, Held: quorumSuffix(status, holder)})
+				all = append(all, &OwnerVotes{Holder: holder, Held: status.Verdict == quorum.VerdictHeld && (holder.Mode == quorum.ModeShared || status.Owner == holder.Owner)})
 			}
 			h := all[i]
 			h.Stores = append(h.Stores, store.Name)
@@ -38,14 +52,4 @@ func VotesByOwner(status *quorum.Status) []*OwnerVotes {
 	}
 	slices.SortStableFunc(all, func(a, b *OwnerVotes) int { return cmp.Compare(len(b.Stores), len(a.Stores)) })
 	return all
-}
-
-func quorumSuffix(status *quorum.Status, h quorum.Holder) string {
-	switch {
-	case status.Verdict == quorum.VerdictHeld && (h.Mode == quorum.ModeShared || status.Owner == h.Owner):
-		return ""
-	case status.Verdict == quorum.VerdictUnknown:
-		return ", not known whether locked"
-	}
-	return ", not locked"
 }

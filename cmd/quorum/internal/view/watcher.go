@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -115,21 +114,23 @@ func (w *Watcher) pollStores(ctx context.Context) {
 	if _, err := locker.Inspect(ctx, ""); !errors.As(err, &need) { // an empty key fails without I/O, and the error has the quorum size
 		need.Need = 1
 	}
-	stores, spare := newStores(status), strings.TrimSpace(SpareText(status))
-	switch mismatch := func(s quorum.StoreStatus) bool { return errors.Is(s.Err, quorum.ErrMismatch) }; {
+	stores, spare := newStores(status), Terminal{}.Spare(status)
+	switch {
 	case CanLock(status):
-	case slices.ContainsFunc(status.Stores, mismatch): // other clients may still have a quorum
+	case HasMismatch(status.Stores): // other clients may still have a quorum
 		if w.reopen(ctx) {
 			w.pollStores(ctx)
 			return
 		}
 		spare = "store configuration mismatch: if the membership has changed, configure the new list of stores"
+	case AllQuarantined(status.Stores):
+		spare = "if the stores are new, run quorum init"
 	default: // Answer already reports that no quorum is available
 		spare = fmt.Sprintf("a quorum requires %d votes", need.Need)
 	}
 	w.update(func(now time.Time, s *Snapshot) {
 		w.history.recordStores(now, stores, CanLock(status))
-		s.At, s.Given, s.Answer, s.Spare = now, CanLock(status), availabilityText(status), spare
+		s.At, s.Given, s.Answer, s.Spare = now, CanLock(status), Terminal{}.Availability(status), spare
 		s.Need, s.Stores = need.Need, stores
 	})
 }
@@ -142,7 +143,8 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 	if err != nil || ctx.Err() != nil {
 		return
 	}
-	list.Names = Locks(list)
+	truncated := !list.Complete && w.MaxLocks > 0 && len(list.Names) >= w.MaxLocks
+	list.Names = slices.DeleteFunc(Locks(list), IsMarker)
 	w.mu.Lock()
 	vanished := w.history.vanished(list)
 	w.mu.Unlock()
@@ -160,7 +162,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		for _, name := range vanished {
 			delete(w.history.held, name)
 		}
-		s.Held, s.Locks = heldText(list, w.MaxLocks), nil
+		s.Held, s.Locks = heldText(list, truncated), nil
 		for _, status := range list.Names {
 			l := newLock(status, now)
 			w.history.recordLock(now, status, &l)

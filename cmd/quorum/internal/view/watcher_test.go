@@ -152,7 +152,7 @@ func TestHungStoreDoesNotDelayPolling(t *testing.T) {
 		f.after(5 * time.Second)
 		f.faulty[1].Set(storetest.Always(storetest.Hang()))
 		s := f.after(5 * time.Second)
-		if s.Stores[1].State != view.Silent || s.Stores[1].Text != "no answer within 1s (--call-limit)" || !s.Given || s.Locks[0].Votes[1] != view.Silent {
+		if s.Stores[1].State != view.Silent || s.Stores[1].Kind != "timeout" || !s.Given || s.Locks[0].Votes[1] != view.Silent {
 			t.Errorf("the hung store is not reported: store %+v, locks %+v", s.Stores[1], s.Locks)
 		}
 		began := time.Now()
@@ -162,7 +162,7 @@ func TestHungStoreDoesNotDelayPolling(t *testing.T) {
 		}
 		f.faulty[1].Set()
 		s = f.after(6 * time.Second)
-		if want := "store b: no answer within 1s (--call-limit)\nstore b recovered"; changeLog(s) != want || s.Stores[1].State != view.Voting {
+		if want := "store b: timed out after 1s (--call-limit); check the network and the server's load, and restart the server if it hangs\nstore b recovered"; changeLog(s) != want || s.Stores[1].State != view.Voting {
 			t.Errorf("changes = %q, want %q; store: %+v", changeLog(s), want, s.Stores[1])
 		}
 	})

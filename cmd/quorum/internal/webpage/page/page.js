@@ -34,7 +34,7 @@
 
   function drawStores(s) {
     byID("stores").replaceChildren(...s.stores.map(store => {
-      const status = store.state === "votes" ? "voting" : "";
+      const status = store.state === "votes" ? "available" : "";
       const took = store.state === "silent" ? "" : short(store.took);
       const since = isSet(store.since) ? `since ${clock(store.since)}${store.text && ": "}` : "";
       return make("li", store.state, make("div", "name", name(store.name), make("span", "took", [status, took].filter(Boolean).join(" · "))),
@@ -43,7 +43,7 @@
   }
 
   const voteLabels = {
-    granted: "✓ granted", refused: "✕ rejected", none: "– no vote", silent: "… no response", other: "✕ mismatch", quarantined: "⏸ quarantined",
+    granted: "✓ granted", refused: "✕ rejected", none: "– no vote", silent: "✕ unavailable", other: "✕ mismatch", quarantined: "⏸ quarantined",
   };
 
   // picture draws one tile per store, with a frame around the granted votes.

@@ -1,0 +1,88 @@
+package view
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+)
+
+// remedies has the advice for the kinds of failure whose errors include none.
+var remedies = map[failure.Kind]string{
+	failure.Unreachable:    "start the server, or check its address and the network",
+	failure.Timeout:        "check the network and the server's load, and restart the server if it hangs",
+	failure.TLS:            "the TLS parameters of a DSN are cacert (Consul: ca), cert and key, or those of libpq",
+	failure.Authentication: "correct the credentials in the DSN",
+}
+
+// Diagnose explains why a store of status cannot vote, and what to do. It is empty if the store can.
+func Diagnose(status *quorum.Status, s quorum.StoreStatus) string {
+	switch {
+	case Votes(s):
+		return ""
+	case s.Err == nil && AllQuarantined(status.Stores):
+		return "uninitialized, or lost its data"
+	case s.Err == nil && !CanLock(status) && HasMismatch(status.Stores):
+		return "uninitialized, or lost its data; resolve the configuration mismatch first"
+	case s.Err == nil:
+		return "possible data loss; the store rejoins automatically"
+	}
+	cause, kind := Printable(RootCause(s.Name, s.Err)), failure.Of(s.Err)
+	switch timeout := AsTimeout(s.Err); {
+	case kind == failure.Timeout && timeout != nil && timeout.tls:
+		return cause + "; check that TLS is enabled on this port, then " + remedies[kind]
+	case remedies[kind] != "":
+		return cause + "; " + remedies[kind]
+	case kind == failure.Mismatch && CanLock(status): // the other stores agree with this client
+		return cause + "; correct the client that configured this store, then erase the store"
+	}
+	return cause
+}
+
+// AllQuarantined reports whether every store is quarantined, as new stores are.
+func AllQuarantined(stores []quorum.StoreStatus) bool {
+	return !slices.ContainsFunc(stores, func(s quorum.StoreStatus) bool { return s.State.QuarantineLeft == 0 })
+}
+
+// HasMismatch reports whether any store is configured for another set.
+func HasMismatch(stores []quorum.StoreStatus) bool {
+	return slices.ContainsFunc(stores, func(s quorum.StoreStatus) bool { return errors.Is(s.Err, quorum.ErrMismatch) })
+}
+
+// KindOf returns why a store cannot vote, or "" if it can.
+func KindOf(s quorum.StoreStatus) failure.Kind {
+	if s.Err == nil && !Votes(s) {
+		return failure.Quarantined
+	}
+	return failure.Of(s.Err)
+}
+
+// Hold describes who holds a key, for how long, and who waits for it.
+type Hold struct {
+	Key    string // as stored, which may not be printable
+	Holder Holder // the holder with the most votes
+	Lock   Lock
+}
+
+// HoldOf returns the hold of a key, or nil if the key is not held.
+func HoldOf(status *quorum.Status) *Hold {
+	l := newLock(status, time.Now())
+	if !l.Held || len(l.Holders) == 0 || IsMarker(status) {
+		return nil
+	}
+	return &Hold{status.Key, l.Holders[0], l}
+}
+
+func (h *Hold) String() string {
+	text := fmt.Sprintf("%q has been held by %s for %s", h.Key, h.Holder.displayName(), Time(h.Holder.Age.Round(time.Second)))
+	switch h.Lock.Waiting {
+	case 0:
+		return text
+	case 1:
+		return text + ", and 1 client is waiting"
+	}
+	return fmt.Sprintf("%s, and %d clients are waiting", text, h.Lock.Waiting)
+}

@@ -1,0 +1,84 @@
+package view
+
+import (
+	"fmt"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+)
+
+// Piped is the wording for output that is not a terminal. Releases up to e4968a2b promised scripts
+// that it is stable, so it must not change, and a new state must map to one of its state words.
+// Only the explanation after a state may be reworded.
+type Piped struct{}
+
+// Availability implements [Wording].
+func (Piped) Availability(status *quorum.Status) string {
+	verdict := "locks are given"
+	if !CanLock(status) {
+		verdict = "no locks are given"
+	}
+	return fmt.Sprintf("%s: %d of %d stores can vote", verdict, CountVoting(status), len(status.Stores))
+}
+
+// State implements [Wording].
+func (Piped) State(s quorum.StoreStatus) string {
+	switch kind := failure.Of(s.Err); {
+	case kind == failure.Mismatch:
+		return "serves another set"
+	case kind == failure.Duplicate:
+		return "no vote of its own"
+	case s.Err != nil:
+		return "no answer"
+	case s.State.QuarantineLeft > 0:
+		return "in quarantine for " + wholeSeconds(s.State.QuarantineLeft) + " more"
+	case s.State.Quarantine:
+		return "votes from the next lock on"
+	}
+	return "votes"
+}
+
+// Spare implements [Wording].
+func (Piped) Spare(status *quorum.Status) string {
+	switch {
+	case status.LocksOnly:
+		return valuesUnavailable
+	case len(status.Stores) == 1:
+		return ""
+	case status.Spare < 0:
+		return "no locks are given: too few stores vote"
+	case status.Spare == 0:
+		return "no other store may fail or be restarted now: " + nextFailure(status)
+	case status.Spare == 1:
+		return "1 more store may fail or be restarted"
+	}
+	return fmt.Sprintf("%d more stores may fail or be restarted", status.Spare)
+}
+
+// Held implements [Wording].
+func (p Piped) Held(list *quorum.Listing) string {
+	switch {
+	case CountHeld(list) > 0:
+		return heldCount(list) + ": see quorum list"
+	case list.Complete:
+		return p.NoLocks(list)
+	}
+	return "not known which locks are held: too few stores are available"
+}
+
+// NoLocks implements [Wording].
+func (Piped) NoLocks(list *quorum.Listing) string {
+	if list.Complete {
+		return "no lock is held"
+	}
+	return "no lock was found, and some may be missing"
+}
+
+// KeyColumn implements [Wording].
+func (Piped) KeyColumn() string { return "NAME" }
+
+// Unknown implements [Wording].
+func (Piped) Unknown() string { return "not known whether locked" }
+
+// LastTick implements [Wording].
+func (Piped) LastTick(tick string) string { return "last done for " + tick + ", see quorum run --once" }

@@ -1,0 +1,156 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+)
+
+// Wording provides the parts of quorum status and quorum list that scripts may parse. See [Terminal]
+// and [Piped].
+type Wording interface {
+	// Availability states whether a quorum is available.
+	Availability(*quorum.Status) string
+	// State names the state of a store, without its cause.
+	State(quorum.StoreStatus) string
+	// Spare states how many more stores may fail. It is empty for a healthy single store.
+	Spare(*quorum.Status) string
+	// Held states how many locks are held.
+	Held(*quorum.Listing) string
+	// NoLocks replaces an empty table of locks.
+	NoLocks(*quorum.Listing) string
+	// KeyColumn is the title of the column of keys.
+	KeyColumn() string
+	// Unknown marks the votes for a key whose state is unknown.
+	Unknown() string
+	// LastTick names the most recently completed tick of a job.
+	LastTick(tick string) string
+}
+
+// Terminal is the wording for people.
+type Terminal struct{}
+
+// Availability implements [Wording].
+func (Terminal) Availability(status *quorum.Status) string {
+	state := "available"
+	if !CanLock(status) {
+		state = "unavailable"
+	}
+	return fmt.Sprintf("quorum %s: %d of %d stores can vote", state, CountVoting(status), len(status.Stores))
+}
+
+var failureStates = map[failure.Kind]string{
+	failure.Unreachable:    "unreachable",
+	failure.Timeout:        "timed out",
+	failure.TLS:            "TLS failure",
+	failure.Authentication: "authentication failed",
+	failure.Permission:     "permission denied",
+	failure.RejectsWrites:  "rejects writes",
+	failure.Mismatch:       "configuration mismatch",
+	failure.Duplicate:      "duplicate server",
+	failure.Unsupported:    "unsupported server",
+	failure.Quarantined:    "quarantined",
+	failure.Other:          "failed",
+}
+
+// State implements [Wording].
+func (Terminal) State(s quorum.StoreStatus) string {
+	switch {
+	case s.Err != nil:
+		return failureStates[failure.Of(s.Err)]
+	case s.State.QuarantineLeft > 0:
+		return quarantineText(s.State.QuarantineLeft)
+	case s.State.Quarantine:
+		return "available from the next acquisition"
+	}
+	return "available"
+}
+
+const valuesUnavailable = "values and --once jobs are unavailable: too few stores have all their values"
+
+// Spare implements [Wording].
+func (Terminal) Spare(status *quorum.Status) string {
+	switch {
+	case status.LocksOnly:
+		return valuesUnavailable
+	case len(status.Stores) == 1:
+		return ""
+	case status.Spare < 0:
+		return "quorum unavailable: too few voting stores"
+	case status.Spare == 0:
+		return "no redundancy: " + nextFailure(status)
+	case status.Spare == 1:
+		return "tolerates 1 more store failure"
+	}
+	return fmt.Sprintf("tolerates %d more store failures", status.Spare)
+}
+
+// nextFailure describes the effect of another failure on a set without a spare store.
+func nextFailure(status *quorum.Status) string {
+	switch {
+	case slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool { return s.ValuesErr != nil }):
+		return "one more failure stops --once jobs and could lose values"
+	case LacksVotes(status):
+		return fmt.Sprintf("after one more failure, the holder of %q could lose the lock", status.Key)
+	}
+	return "one more failure stops locking"
+}
+
+// Held implements [Wording].
+func (t Terminal) Held(list *quorum.Listing) string {
+	switch {
+	case CountHeld(list) > 0:
+		return heldCount(list) + "; run quorum list for details"
+	case list.Complete:
+		return t.NoLocks(list)
+	}
+	return cannotList
+}
+
+const cannotList = "cannot list locks: too few stores are available"
+
+// heldCount describes a positive number of held locks.
+func heldCount(list *quorum.Listing) string {
+	text := "1 lock is held"
+	if held := CountHeld(list); held != 1 {
+		text = fmt.Sprintf("%d locks are held", held)
+	}
+	if !list.Complete {
+		return "at least " + text
+	}
+	return text
+}
+
+// NoLocks implements [Wording].
+func (Terminal) NoLocks(list *quorum.Listing) string {
+	if list.Complete {
+		return "no locks are held"
+	}
+	return "no locks found; the list may be incomplete"
+}
+
+// KeyColumn implements [Wording].
+func (Terminal) KeyColumn() string { return "KEY" }
+
+// Unknown implements [Wording].
+func (Terminal) Unknown() string { return "state unknown" }
+
+// LastTick implements [Wording].
+func (Terminal) LastTick(tick string) string { return "last completed tick: " + tick }
+
+// DescribeStore returns the state of a store of status, followed by its cause and remedy unless the
+// store votes.
+func DescribeStore(w Wording, status *quorum.Status, s quorum.StoreStatus) string {
+	state := w.State(s)
+	switch why := Diagnose(status, s); {
+	case why == "":
+		return state
+	case strings.HasPrefix(why, state): // as in "timed out after 1s"
+		return why
+	default:
+		return state + ": " + why
+	}
+}

@@ -1,0 +1,205 @@
+//go:build linux
+
+package main
+
+import (
+	"encoding/json"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/creack/pty"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/internal/testserver"
+)
+
+// expectScreen runs quorum on a terminal and checks that its output matches all patterns.
+func expectScreen(t *testing.T, set string, args []string, patterns ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(testContext(t), binary, args...)
+	cmd.Env = append(os.Environ(), "QUORUM_STORES="+set)
+	terminal, err := pty.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer terminal.Close()
+	out, _ := io.ReadAll(terminal) // fails with EIO once quorum has exited
+	_ = cmd.Wait()
+	screen := strings.ReplaceAll(string(out), "\r", "")
+	t.Logf("quorum %s:\n%s", strings.Join(args, " "), screen)
+	for _, pattern := range patterns {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(screen) {
+			t.Errorf("the output of quorum %s does not match %s", strings.Join(args, " "), pattern)
+		}
+	}
+}
+
+func decodeOutput[T any](t *testing.T, r *running) (out T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(r.stdout.String()), &out); err != nil {
+		t.Fatalf("%v\n%s%s", err, r.stdout, r.stderr)
+	}
+	return out
+}
+
+func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
+	config := func(t *testing.T, n *testserver.RedisNode, name, value string) {
+		configureRedis(t, n, "config", "set", name, value)
+	}
+	for name, tc := range map[string]struct {
+		// cause breaks the server and returns the DSN with which to use it, or "" for the usual one.
+		cause     func(*testing.T, *testserver.RedisNode) string
+		callLimit string
+		kind      failure.Kind // empty if it depends on which timeout expires first
+		row       string
+	}{
+		"down": {
+			func(_ *testing.T, n *testserver.RedisNode) string { n.Stop(); return "" },
+			"20s", failure.Unreachable, "unreachable: connection refused at .*; start the server",
+		},
+		"hung": {
+			func(_ *testing.T, n *testserver.RedisNode) string { n.Stall(); return "" },
+			"300ms", failure.Timeout, "timed out.*restart the server",
+		},
+		"wrong password": {
+			func(t *testing.T, n *testserver.RedisNode) string {
+				config(t, n, "requirepass", "right")
+				return "redis://:wrong@" + n.Addr + "?name=a"
+			},
+			"20s", failure.Authentication, "authentication failed: .*correct the credentials",
+		},
+		"untrusted certificate": {
+			func(_ *testing.T, n *testserver.RedisNode) string { return "rediss://" + n.TLSAddr + "?name=a" },
+			"20s", failure.TLS, "TLS failure: .*specify its CA file",
+		},
+		"plaintext to a TLS port": {
+			func(_ *testing.T, n *testserver.RedisNode) string { return "redis://" + n.TLSAddr + "?name=a" },
+			"20s", failure.TLS, "TLS failure: .*use rediss://",
+		},
+		"TLS to a plaintext port": {
+			func(_ *testing.T, n *testserver.RedisNode) string {
+				return "rediss://" + n.Addr + "?name=a&dial_timeout=1m"
+			},
+			"300ms", "", "(timed out|TLS failure).*TLS.* on this port",
+		},
+		"out of memory": {
+			func(t *testing.T, n *testserver.RedisNode) string { config(t, n, "maxmemory", "1"); return "" },
+			"20s", failure.RejectsWrites, "rejects writes: the server is out of memory; increase maxmemory",
+		},
+		"too few replicas": {
+			func(t *testing.T, n *testserver.RedisNode) string {
+				config(t, n, "min-replicas-to-write", "1")
+				return ""
+			},
+			"20s", failure.RejectsWrites, "rejects writes: .*replicas",
+		},
+		"eviction policy": {
+			func(t *testing.T, n *testserver.RedisNode) string {
+				config(t, n, "maxmemory", "64mb")
+				config(t, n, "maxmemory-policy", "volatile-lru")
+				return ""
+			},
+			"20s", failure.Unsupported, "unsupported server: maxmemory-policy is volatile-lru.*noeviction",
+		},
+		"other store list": {
+			func(_ *testing.T, n *testserver.RedisNode) string {
+				return "redis://" + n.Addr + "?name=a redis://" + n.Addr + "/1?name=b"
+			},
+			"20s", failure.Mismatch, "configuration mismatch: configured for a only(?s:.*)quorum change .* apply",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := testserver.Redis(t, testserver.RedisTLS())
+			set := "redis://" + node.Addr + "?name=a"
+			run(t, set, "init", "--yes").expect(0)
+			if dsn := tc.cause(t, node); dsn != "" {
+				set = dsn
+			}
+			limit := "--call-limit=" + tc.callLimit
+			expectScreen(t, set, []string{"status", limit}, "^quorum unavailable: 0 of", "^a  "+tc.row)
+			for command, kind := range map[string]failure.Kind{
+				"status":     decodeOutput[overviewJSON](t, run(t, set, "status", limit, "--json")).Stores[0].ErrorKind,
+				"status KEY": decodeStatus(t, run(t, set, "status", limit, "--json", "key").stdout.String()).Stores[0].ErrorKind,
+			} {
+				if kind == "" || tc.kind != "" && kind != tc.kind {
+					t.Errorf("quorum %s --json: error_kind = %q, want %q", command, kind, tc.kind)
+				}
+			}
+		})
+	}
+}
+
+func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
+	useLongTTL(t)
+	t.Setenv("QUORUM_CALL_LIMIT", "20s")
+	nodes, set := newRedisSet(t, 3)
+	expectScreen(t, set, []string{"status"}, "^quorum available: 3 of 3", "^a  available$", "^no locks are held$", "^tolerates 1 more store failure$")
+	nodes[0].RestartEmpty()
+	expectScreen(t, set, []string{"status"}, "^a  quarantined for another .*rejoins automatically", "^no redundancy: one more failure stops locking$")
+	expectScreen(t, set, []string{"doctor"}, "^warning  quorum available; no redundancy", "^warning  store a: quarantined")
+	nodes[1].RestartEmpty()
+	for _, args := range [][]string{{"status"}, {"run", "--try", "a", "--", "true"}, {"run", "--try", "b", "--", "true"}, {"run", "--try", "c", "--", "true"}} {
+		if text := run(t, set, args...).expect(exit.Outage).stderr.String(); strings.Contains(text, "init") || !strings.Contains(text, "rejoins") {
+			t.Errorf("quorum %v on a used set: %s", args, text)
+		}
+	}
+	for _, n := range nodes {
+		n.RestartEmpty()
+	}
+	expectScreen(t, set, []string{"status"}, "^a  quarantined .*uninitialized", "run quorum init")
+	run(t, set, "run", "--try", "key", "--", "true").expect(exit.Outage).mentions("run quorum init")
+}
+
+func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
+	useLongTTL(t)
+	t.Setenv("QUORUM_CALL_LIMIT", "20s")
+	_, set := newRedisSet(t, 1)
+	hold(t, set, "job", "--label", "nightly")
+	const note = `"job" has been held by nightly .*quorum force --yes job$`
+	expectScreen(t, set, []string{"status", "job"}, note)
+	expectScreen(t, set, []string{"list"}, "^KEY +HOLDER")
+	waiter := begin(t, set, "run", "job", "--", "true")
+	eventually(t, time.Minute, "the waiter to block", func() bool { return strings.Contains(waiter.stderr.String(), "queue position") })
+	expectScreen(t, set, []string{"status"}, note, "1 client is waiting")
+	expectScreen(t, set, []string{"doctor"}, note)
+	run(t, set, "force", "--yes", "job").expect(0)
+	waiter.expect(0)
+}
+
+func TestAnUnfinishedChangeIsReported(t *testing.T) {
+	t.Setenv("QUORUM_MAX_TTL", "2s")
+	all := directories(t, "a", "b", "c", "d")
+	old := strings.Join(all[:3], " ")
+	with := func(args ...string) []string { return append(args, repeatFlag("--new-store", all[1:]...)...) }
+	run(t, old, "run", "--ttl", "2s", "key", "--", "true").expect(0)
+	got := decodeOutput[changeJSON](t, run(t, old, with("change", "--json", "joining")...).expect(0))
+	if got.Stage != "joining" || len(got.Stores) != 4 || got.Stores[3] != (changeStoreJSON{Name: "d", Set: "new", Stage: "joining"}) {
+		t.Errorf("change --json joining = %+v", got)
+	}
+	run(t, old, with("change", "opened")...).expect(0)
+	const note = "membership change is at stage opened.*quorum change apply"
+	expectScreen(t, old, with("status"), note)
+	expectScreen(t, old, with("doctor"), "^warning .*"+note)
+	expectScreen(t, old, []string{"status"}, "^b  configuration mismatch: a membership change is in progress", "quorum change apply")
+
+	run(t, old, with("change", "done")...).expect(0)
+	run(t, old, with("change", "abandon")...).expect(exit.Mismatch).output("stage: done", "already complete")
+	if got := decodeOutput[changeJSON](t, run(t, old, with("change", "--json", "abandon")...).expect(exit.Mismatch)); got.Stage != "done" {
+		t.Errorf("change --json abandon = %+v, want stage done", got)
+	}
+}
+
+func TestChangeStageIsUnknownWhileStoresAreDown(t *testing.T) {
+	away := "redis://" + testserver.Closed(t) + "?name=z"
+	run(t, away, "change", "--new-max-ttl", "2m").expect(exit.Outage).output("stage: unknown")
+	got := decodeOutput[changeJSON](t, run(t, away, "change", "--new-max-ttl", "2m", "--call-limit", "20s", "--json").expect(exit.Outage))
+	if got.Stage != "unknown" || got.Stores[0].Stage != "unknown" || got.Stores[0].ErrorKind != failure.Unreachable {
+		t.Errorf("got %+v", got)
+	}
+}
