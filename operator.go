@@ -72,8 +72,9 @@ func (v Verdict) String() string { return core.NameOf("verdict", v, "unknown", "
 // only for an invalid key or a nil context; the Status shows which stores did not respond.
 //
 // To test that a store accepts writes, Inspect acquires and releases a reserved key in it. It does
-// not probe a store that is unused or quarantined. If the store rejects the probe with an error
-// that matches [io/fs.ErrPermission], it still counts as available; see [StoreStatus.ProbeErr].
+// not probe a store that is unused or waiting out a quarantine. If the store rejects the probe with
+// an error that matches [io/fs.ErrPermission], it still counts as available; see
+// [StoreStatus.ProbeErr].
 //
 // Inspect also advances the recovery of stores: it updates those that missed a membership change,
 // ends quarantines that have elapsed, and starts restoring values. It waits for the values at most
@@ -99,7 +100,9 @@ func (b *backend) inspectHealth(ctx context.Context, key string) (*Status, error
 	}
 	probes := b.probeWrites(ctx, func(i int) bool {
 		of := s.Stores[i]
-		return status.Probes(ctx) && (of.Err == nil && !of.State.Quarantine || errors.Is(of.Err, status.ErrNoInspector))
+		// Ending a quarantine is a write, so a store that rejects writes stays in one that has elapsed.
+		due := !of.State.Quarantine || of.State.QuarantineLeft == 0 && !of.State.Unused
+		return status.Probes(ctx) && (of.Err == nil && due || errors.Is(of.Err, status.ErrNoInspector))
 	})
 	for i, p := range probes {
 		s.Stores[i].Err, s.Stores[i].ProbeErr = cmp.Or(p.failed, s.Stores[i].Err), p.skipped

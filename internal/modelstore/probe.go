@@ -9,4 +9,4 @@ import (
 
 // ErrDiskFull is how a store in a local file rejects the write probe if its disk is full. The probe
 // itself could succeed, because only a new key needs space.
-var ErrDiskFull = request.Classify(errors.New("the disk is full, so new keys cannot be locked; free some space"), quorum.ErrNotWritable)
+var ErrDiskFull = request.Classify(errors.New("no disk space is left, so new keys cannot be locked; free some space"), quorum.ErrNotWritable)

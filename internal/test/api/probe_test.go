@@ -257,3 +257,16 @@ func TestInitDoesNotWaitForUnusableStores(t *testing.T) {
 		})
 	}
 }
+
+func TestStoreThatCannotEndItsQuarantineIsUnavailable(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.usedLocker()
+		b.memory[0].Restart(true)
+		b.spoil[0].Set(storetest.On(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRaise), storetest.Fail(errDiskFull)))
+		mustInspect(t, l)
+		time.Sleep(2 * time.Minute)
+		if s := mustInspect(t, l); !s.Stores[0].State.Quarantine || !errors.Is(s.Stores[0].Err, errDiskFull) {
+			t.Errorf("Inspect = %+v", s)
+		}
+	})
+}
