@@ -58,8 +58,7 @@ func classifyProbe(err error) probeResult {
 // isDenied reports whether a server rejected this client's credentials or their permissions. An
 // error of the operating system, as from a file store or a firewall, does not qualify.
 func isDenied(err error) bool {
-	_, local := errors.AsType[syscall.Errno](err)
-	return errors.Is(err, fs.ErrPermission) && !local
+	return errors.Is(err, fs.ErrPermission) && !errors.As(err, new(syscall.Errno))
 }
 
 // probeStore acquires and releases probeKey, unless that would bind the store to this set.
@@ -131,7 +130,7 @@ func (p *writeProbe) acquire(ctx context.Context, kind Kind) (holder string, err
 	r.Kind = kind
 	_, err = fanout.One(ctx, r.Limit, storeAdapter{p.store}, func(ctx context.Context) (Grant, error) { return p.store.Acquire(ctx, r) })
 	clean := OutcomeOf(err) == OutcomeUndelivered
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
+	if refused := (*RefusedError)(nil); errors.As(err, &refused) {
 		holder, clean = refused.Label, refused.Clean
 	}
 	p.mayHold = p.mayHold || !clean
