@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/status"
 )
 
 // outageLimit is how long a tick waits for unavailable stores. It allows for the quarantine after
@@ -56,7 +55,7 @@ const clockError = 10 * time.Second
 // earlierHolder describes the holder of key if it acquired the lock before the given time, and
 // otherwise returns "".
 func earlierHolder(ctx context.Context, locks *quorum.Locker, key string, before time.Time) string {
-	found, err := locks.Inspect(status.WithoutProbe(ctx), key)
+	found, err := locks.Inspect(ctx, key)
 	if err != nil || found.Verdict != quorum.VerdictHeld {
 		return ""
 	}

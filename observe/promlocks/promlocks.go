@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/status"
 )
 
 // Collector is a [prometheus.Collector] for a Locker's metrics:
@@ -143,7 +142,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	if err == nil {
 		for _, s := range health.Stores {
 			up := 0.0
-			if (s.Err == nil || errors.Is(s.Err, status.ErrNoInspector)) && s.State.QuarantineLeft == 0 { // as in Spare
+			if (s.Err == nil || lacksInspector(s.Err)) && s.State.QuarantineLeft == 0 { // as in Spare
 				up = 1
 			}
 			c.storeErrors.WithLabelValues(s.Name) // initializes the series, as in begin
@@ -154,4 +153,11 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	for _, m := range c.metrics() {
 		m.Collect(ch)
 	}
+}
+
+// lacksInspector reports whether err means only that a store cannot be inspected. A server that is
+// rejected as unsafe also matches ErrUnsupported, but as an undelivered request.
+func lacksInspector(err error) bool {
+	return errors.Is(err, quorum.ErrUnsupported) && quorum.OutcomeOf(err) != quorum.OutcomeUndelivered &&
+		!errors.Is(err, quorum.ErrNotWritable)
 }
