@@ -359,6 +359,9 @@ func (l *Lease) whyNotRenewed() error {
 		if v.Outcome == OutcomeGranted {
 			renewed = renewed.With(i)
 		}
+		if last := l.d.Last(i).Err; last != nil && l.machine.Quorum().View(i).Pending {
+			e.Votes[i].Err = last // it says more than a retry that is still in flight
+		}
 	}
 	switch {
 	case l.settings.noRenew:

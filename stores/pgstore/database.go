@@ -24,6 +24,8 @@ type database interface {
 	listener(ctx context.Context) (*pgx.Conn, func(), error)
 	// stats counts the open connections.
 	stats() (idle, busy int)
+	// exhausted reports whether every connection that the pool allows is in use.
+	exhausted() bool
 	// testIdle closes the idle connections that do not respond before ctx is done.
 	testIdle(ctx context.Context)
 	// reset closes the idle connections, and if possible the others once they are idle.
@@ -244,14 +246,8 @@ func (c pgxConn) done()    { c.release() }
 type standard struct {
 	db  *sql.DB
 	pgx bool // the driver is pgx's
-}
 
-func (d standard) conn(ctx context.Context) (conn, error) {
-	c, err := d.db.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return standardConn{c, d.pgx}, nil
+	overflow *overflow
 }
 
 // borrow takes a connection from the pool, and also returns the underlying pgx connection.

@@ -79,12 +79,17 @@ func New(name string, pool *pgxpool.Pool, options ...Option) (*Store, error) {
 
 // NewDB is like [New] for a *sql.DB. All features work with pgx's stdlib driver. Other drivers may
 // resend requests, so every release leaves a tombstone, and waiters poll unless [ListenOn] is set.
+//
+// While the application uses every connection that SetMaxOpenConns allows, the store opens up to two
+// more, with the settings of an earlier connection but without an AfterConnect hook. That requires
+// pgx's stdlib driver and a password that is still valid. Otherwise, give the store a separate
+// *sql.DB, or a holder loses its lock when the pool stays exhausted.
 func NewDB(name string, db *sql.DB, options ...Option) (*Store, error) {
 	if db == nil {
 		return nil, fmt.Errorf("%w: store %s: the *sql.DB is nil", quorum.ErrInvalidOption, name)
 	}
 	_, isPGX := db.Driver().(*stdlib.Driver)
-	return newStore(name, standard{db, isPGX}, isPGX, !isPGX, options)
+	return newStore(name, standard{db, isPGX, newOverflow()}, isPGX, !isPGX, options)
 }
 
 func newStore(name string, db database, watches, resends bool, options []Option) (*Store, error) {

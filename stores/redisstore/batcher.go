@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -31,6 +32,7 @@ type batcher struct {
 	replicaWait time.Duration // timeout for their acknowledgments
 	onDone      func(*call)   // completes a call started by Store.Begin
 	trust       trust
+	bypassing   atomic.Bool // the last result of bypassesMainPool
 
 	mu           sync.Mutex
 	waiting      []*call
@@ -261,7 +263,9 @@ func (b *batcher) send(limit *alarm.Alarm, calls []*call) {
 	}
 	ctx = limit.Set(ctx, longestLimit(calls))
 	defer limit.Stop()
-	if len(calls) == 1 && !first.needsReplicas {
+	// Reading the pool's statistics allocates, so other calls do it only after a renewal or a
+	// connection test has found the pool exhausted.
+	if len(calls) == 1 && !first.needsReplicas && !((first.verb == extend || b.bypassing.Load()) && b.bypassesMainPool()) {
 		b.sendOne(ctx, first)
 		calls[0] = nil
 		b.finish(first)

@@ -95,7 +95,7 @@ func (b *batcher) connect(ctx context.Context, limit time.Duration) error {
 
 // testConnections sends a command on every idle connection, or on a new one if there is none. It
 // returns the number of idle connections, and an error unless both the main pool and the pipeline
-// pool, if any, have a working connection.
+// pool, if any, have a working connection. It skips a main pool that calls bypass.
 func (b *batcher) testConnections(ctx context.Context, limit time.Duration) (idle int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -107,6 +107,9 @@ func (b *batcher) testConnections(ctx context.Context, limit time.Duration) (idl
 	counts := map[bool]int{false: int(stats.IdleConns)}
 	if stats.PipelineStats != nil {
 		counts[true] = int(stats.PipelineStats.IdleConns)
+	}
+	if b.bypassesMainPool() {
+		delete(counts, false)
 	}
 	results, sent := make(chan result, counts[false]+counts[true]+len(counts)), 0
 	for pipelined, n := range counts {

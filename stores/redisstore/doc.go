@@ -42,6 +42,9 @@
 //	ACL SETUSER locks +subscribe +unsubscribe +ping
 //	ACL SETUSER locks resetchannels &{quorum}:wake:* &{quorum}:waiter:* &__keyspace@*__:*
 //
+// To be warned about clients that disagree about [VoteAfterRestart], also allow the key pattern
+// of the other prefix's record: {quorum-unguarded}:record, or {quorum}:record with that option.
+//
 // [WaitReplicas] also needs +wait, and [Durable] needs +config|get. A Cluster needs
 // +cluster|slots and the patterns ~{quorum:* and &{quorum:*. Anyone who can read the keys or
 // channels of a prefix learns owner IDs and can release their locks.

@@ -77,9 +77,12 @@ func NeverFull() Option {
 // locks that only avoid duplicate work. A single server then grants locks without a pause, but two
 // owners can hold one lock. The later owner has the higher fencing token unless the server's clock
 // went back. "-unguarded" is appended to the prefix, so other locks are unaffected.
+//
+// Clients with and without this option therefore do not exclude each other, and [Store.Advice]
+// warns if both use a server. See docs/redis.md for how to enable it in a running deployment.
 func VoteAfterRestart() Option {
 	return func(s *Store) error {
-		s.guard, s.unguardedPrefix = false, "-unguarded"
+		s.guard, s.unguardedPrefix = false, unguardedSuffix
 		return nil
 	}
 }

@@ -39,8 +39,10 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	pipe := tx.Pipeline()
 	server, replication, memory := pipe.Info(ctx, "server"), pipe.Info(ctx, "replication"), pipe.Info(ctx, "memory")
 	durability := s.queueDurability(ctx, pipe)
+	checkSplit := s.split.queue(ctx, pipe)
 	_, err := pipe.Exec(ctx)
-	if responded(err) && server.Val() != "" { // the queries for Durable may be rejected
+	checkSplit(server.Val())
+	if responded(err) && server.Val() != "" { // the other queries may be rejected
 		err = cmp.Or(replication.Err(), memory.Err())
 	}
 	if err != nil && missingCommand(err) != "INFO" {
@@ -129,6 +131,9 @@ func (s *Store) Advice() []string {
 	var all []string
 	if info := s.server.Load(); info != nil {
 		all = s.serverAdvice(info)
+	}
+	if s.split.found.Load() {
+		all = append(all, s.split.advice)
 	}
 	if s.limits.Doubles {
 		all = append(all, "the client retries requests, so every release leaves a tombstone; set MaxRetries to -1")

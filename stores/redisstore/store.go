@@ -37,8 +37,9 @@ type Store struct {
 	replicaWait     time.Duration
 
 	honorsContext bool                       // the client honors context deadlines, as far as is known
-	userOnly      bool                       // see credentials.userOnly
+	userOnly      bool                       // see login.userOnly
 	server        atomic.Pointer[serverInfo] // nil before the first request
+	split         splitCheck
 
 	partitions []partition
 	single     *node                       // nil for a cluster
@@ -68,6 +69,10 @@ var (
 
 // New returns a store that uses client. All clients of the quorum must use the same name for it.
 // New does no I/O. It rejects a [redis.Ring] with [quorum.ErrUnsupported].
+//
+// While the application uses every connection of the client's main pool, renewals use its pipeline
+// pool. Give the store a separate client if the application may exhaust that pool too, or if
+// PipelinePoolSize is negative: a holder loses its lock when no connection becomes available.
 func New(name string, client redis.UniversalClient, options ...Option) (*Store, error) {
 	if name == "" {
 		return nil, fmt.Errorf("%w: the store name is empty", quorum.ErrInvalidOption)
@@ -100,6 +105,7 @@ func New(name string, client redis.UniversalClient, options ...Option) (*Store, 
 			return nil, fmt.Errorf("store %s: %w", name, err)
 		}
 	}
+	s.split.init(s.prefix, s.unguardedPrefix, s.cluster != nil)
 	s.prefix += s.unguardedPrefix
 	s.limits = quorum.Limits{
 		MinTTL:  time.Millisecond,
@@ -153,7 +159,7 @@ func (s *Store) validate(v verb, r *quorum.Request) error {
 
 // wrap adds the store, the operation and the key to an error.
 func (s *Store) wrap(v verb, key string, err error) error {
-	return s.member.Wrap(verbNames[v], key, err)
+	return s.member.Wrap(verbNames[v], key, s.explainExhaustion(err))
 }
 
 // Acquire implements [quorum.Store].
