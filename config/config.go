@@ -131,7 +131,10 @@ const reloadLimit = 15 * time.Second
 // Reload rereads the file and environ. Per-lease settings such as the TTL apply to subsequent
 // calls; existing leases are unaffected. A removed setting reverts to its default.
 //
-// The stores, strategy and max_ttl change through a membership change, which each resource follows
+// If only the credentials in a DSN have changed, the open store starts using them, and leases are
+// unaffected. Reload first tries them, and fails if the store works only with the previous ones.
+//
+// Otherwise the stores, strategy and max_ttl change through a membership change, which each resource follows
 // with its leases. Reload accepts these edits:
 //
 //   - adding new_stores, new_strategy or new_max_ttl
@@ -274,7 +277,10 @@ func openSet(ctx context.Context, name string, s *Settings, openers []quorum.Ope
 	if len(s.stores) == 0 {
 		return nil, fmt.Errorf("%w: resource %q: stores: list at least one store in the resource or in %s", quorum.ErrInvalidOption, name, machinestores.File)
 	}
-	store, err := quorum.OpenWith(ctx, s.strategy, s.stores, openers...)
+	store, credentials, err := livesets.OpenStores(ctx, s.strategy, s.stores,
+		func(ctx context.Context, strategy quorum.Strategy, dsns []string) (*quorum.CombinedStore, error) {
+			return quorum.OpenWith(ctx, strategy, dsns, openers...)
+		})
 	if err != nil {
 		return nil, fmt.Errorf("resource %q: stores: %w", name, err)
 	}
@@ -282,5 +288,5 @@ func openSet(ctx context.Context, name string, s *Settings, openers []quorum.Ope
 	if err != nil {
 		return nil, errors.Join(s.explain(name, err), store.Close())
 	}
-	return &livesets.Set{Spec: *s.spec(), Store: store, Locker: locker}, nil
+	return &livesets.Set{Spec: *s.spec(), Store: store, Locker: locker, Credentials: credentials}, nil
 }

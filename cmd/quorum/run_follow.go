@@ -31,7 +31,7 @@ const (
 	editLimit = 15 * time.Second
 )
 
-// fileWatcher makes the Locker of quorum run follow the membership changes that appear in its
+// fileWatcher makes the Locker of quorum run follow the membership changes and new credentials in its
 // configuration files. While the files are unchanged, it contacts no store.
 type fileWatcher struct {
 	latest  atomic.Pointer[jobSets]
@@ -174,9 +174,9 @@ func (w *fileWatcher) apply(ctx context.Context, c configuredSets) error {
 	if err != nil {
 		return err
 	}
-	latest := &jobSets{set: w.opened[u.Current.Locker], timing: limited.timing()}
+	latest := &jobSets{set: w.withCredentials(u.Current, c.current), timing: limited.timing()}
 	if u.Next != nil {
-		latest.next = w.opened[u.Next.Locker]
+		latest.next = w.withCredentials(u.Next, c.next)
 	}
 	w.latest.Store(latest)
 	if latest.timing != w.flags.timing() { // before the lease can become shorter
@@ -189,6 +189,15 @@ func (w *fileWatcher) apply(ctx context.Context, c configuredSets) error {
 	w.flags = limited
 	u.Commit(ctx)
 	return nil
+}
+
+// withCredentials returns an open set with the DSNs that a child process must inherit after an edit.
+func (w *fileWatcher) withCredentials(live *livesets.Set, edited *livesets.Spec) *storeSet {
+	set := *w.opened[live.Locker]
+	found := *set.Set
+	found.DSNs = live.Rotated(edited.Stores)
+	set.Set = &found
+	return &set
 }
 
 // open opens the new set.

@@ -41,7 +41,8 @@ type storeSet struct {
 	locker *quorum.Locker
 	maxTTL time.Duration
 
-	strategy quorum.Strategy
+	strategy    quorum.Strategy
+	credentials livesets.Credentials
 }
 
 // live returns the set for package livesets, or nil if s is nil.
@@ -49,7 +50,8 @@ func (s *storeSet) live() *livesets.Set {
 	if s == nil {
 		return nil
 	}
-	return &livesets.Set{Spec: livesets.Spec{Stores: s.DSNs, Strategy: s.strategy, MaxTTL: s.maxTTL}, Store: s.store, Locker: s.locker}
+	return &livesets.Set{Spec: livesets.Spec{Stores: s.DSNs, Strategy: s.strategy, MaxTTL: s.maxTTL}, Store: s.store, Locker: s.locker,
+		Credentials: s.credentials}
 }
 
 // address returns the DSN of the named store. It is zero if there is none, or if s is nil.
@@ -79,7 +81,10 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, ttl time.Duration,
 	if err != nil {
 		return nil, err
 	}
-	store, err := storeset.OpenWith(ctx, settings.Strategy(), found.DSNs, flags.Wrap)
+	store, credentials, err := livesets.OpenStores(ctx, settings.Strategy(), found.DSNs,
+		func(ctx context.Context, s quorum.Strategy, dsns []string) (*quorum.CombinedStore, error) {
+			return storeset.OpenWith(ctx, s, dsns, flags.Wrap)
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +95,7 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, ttl time.Duration,
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
-	return &storeSet{found, store, locker, flags.MaxTTL, settings.Strategy()}, nil
+	return &storeSet{found, store, locker, flags.MaxTTL, settings.Strategy(), credentials}, nil
 }
 
 // openSets opens the set selected by flags and, during a membership change, the new set. Otherwise

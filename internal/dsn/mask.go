@@ -107,7 +107,7 @@ func secretsOf(u *url.URL) []string {
 // secretKey reports whether a query parameter's value is a secret.
 func secretKey(key string) bool {
 	key = strings.ToLower(key)
-	if key == "password_file" || key == "passfile" { // paths
+	if key == "password_file" || key == "passfile" || key == "token_file" { // paths
 		return false
 	}
 	return slices.ContainsFunc([]string{"pass", "pwd", "secret", "token"}, func(word string) bool {

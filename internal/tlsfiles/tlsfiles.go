@@ -19,8 +19,9 @@ import (
 
 // Files holds the PEM files of a DSN. It is safe for concurrent use.
 type Files struct {
-	ca, cert, key string // paths; empty if the DSN omits them
-	dir           string // the working directory at Open, or empty if it is unknown
+	dsn func() *url.URL // returns the current DSN
+	ca  string          // the name of the parameter
+	dir string          // the working directory at Open, or empty if it is unknown
 
 	// The last valid contents.
 	roots atomic.Pointer[x509.CertPool]
@@ -31,6 +32,13 @@ type Files struct {
 // must not name any files. ca is the name of the parameter whose file replaces the system's root
 // certificates. The parameters cert and key name the client certificate and its private key.
 func Open(dsn *url.URL, secure, ca string) (*Files, error) {
+	initial := *dsn
+	return Follow(func() *url.URL { return &initial }, secure, ca)
+}
+
+// Follow is like [Open] for a DSN whose paths may change.
+func Follow(current func() *url.URL, secure, ca string) (*Files, error) {
+	dsn := current()
 	query := dsn.Query()
 	if dsn.Scheme != secure {
 		if query.Has(ca) || query.Has("cert") || query.Has("key") {
@@ -38,22 +46,23 @@ func Open(dsn *url.URL, secure, ca string) (*Files, error) {
 		}
 		return nil, nil
 	}
-	f := &Files{ca: query.Get(ca), cert: query.Get("cert"), key: query.Get("key")}
+	f, cert, key := &Files{dsn: current, ca: ca}, query.Get("cert"), query.Get("key")
 	f.dir, _ = os.Getwd()
-	if err := f.readRoots(f.ca); err != nil {
+	if err := f.readRoots(query.Get(ca)); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, ca, err)
 	}
-	if (f.cert == "") != (f.key == "") {
+	if (cert == "") != (key == "") {
 		return nil, fmt.Errorf("%w: cert and key must be specified together", quorum.ErrInvalidOption)
 	}
-	if err := f.readPair(f.cert, f.key); err != nil {
+	if err := f.readPair(cert, key); err != nil {
 		return nil, fmt.Errorf("%w: cert and key: %w", quorum.ErrInvalidOption, err)
 	}
 	return f, nil
 }
 
 // Config is like [Open] followed by [Files.Config], for a client that uses one configuration for all
-// connections. Such a client picks up a new client certificate, but not a new CA file.
+// connections. Such a client picks up a new client certificate, but not a new CA file. Released
+// versions of the store modules call it.
 func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
 	f, err := Open(dsn, secure, ca)
 	if f == nil {
@@ -67,23 +76,26 @@ func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
 // A shared configuration cannot follow the CA file. It would have to replace the standard verification
 // with a callback, and crypto/tls does not tell that callback which IP address was dialed.
 func (f *Files) Config() *tls.Config {
-	if ca, ok := f.rereadable(f.ca); ok {
+	if ca, ok := f.rereadable(f.dsn().Query().Get(f.ca)); ok {
 		_ = f.readRoots(ca) // the last valid contents apply
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: f.roots.Load()}
-	if pair := f.pair.Load(); pair != nil {
+	if f.dsn().Query().Get("cert") != "" {
 		config.GetClientCertificate = f.clientCertificate
+	}
+	if pair := f.pair.Load(); pair != nil && config.GetClientCertificate != nil {
 		config.Certificates = []tls.Certificate{*pair} // released versions of redisstore copy only this field and RootCAs
 	}
 	return config
 }
 
 func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	cert, certOK := f.rereadable(f.cert)
-	if key, keyOK := f.rereadable(f.key); certOK && keyOK {
+	query := f.dsn().Query()
+	cert, certOK := f.rereadable(query.Get("cert"))
+	if key, keyOK := f.rereadable(query.Get("key")); certOK && keyOK {
 		_ = f.readPair(cert, key) // the last valid contents apply
 	}
-	if pair := f.pair.Load(); request.SupportsCertificate(pair) == nil {
+	if pair := f.pair.Load(); pair != nil && request.SupportsCertificate(pair) == nil {
 		return pair, nil
 	}
 	return &tls.Certificate{}, nil // like crypto/tls, let the server decide whether it needs one
@@ -92,6 +104,9 @@ func (f *Files) clientCertificate(request *tls.CertificateRequestInfo) (*tls.Cer
 // rereadable returns the path at which to read a file again, and whether it is a regular file. Opening a
 // named pipe would block until it has another writer.
 func (f *Files) rereadable(path string) (string, bool) {
+	if path == "" {
+		return "", true
+	}
 	if !filepath.IsAbs(path) {
 		if f.dir == "" {
 			return "", false
@@ -104,6 +119,7 @@ func (f *Files) rereadable(path string) (string, bool) {
 
 func (f *Files) readRoots(ca string) error {
 	if ca == "" {
+		f.roots.Store(nil)
 		return nil
 	}
 	text, err := os.ReadFile(ca)

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
@@ -25,8 +26,11 @@ import (
 //   - prefix: see [Prefix]
 //   - dc: see [Datacenter]
 //   - min-ttl: see [MinTTL]
+//   - token_file: a file that contains the ACL token. It is read at most once a second, so the
+//     token can be rotated while a lock is held.
 //   - ca, cert and key (TLS only): PEM files with the certificate authority to trust
-//     instead of the system's, the client certificate, and its private key
+//     instead of the system's, the client certificate, and its private key. They are read
+//     for every new connection.
 //
 // The environment variables of Consul's client are ignored. Namespaces and partitions are
 // rejected. [Store.Close] closes the connections.
@@ -42,7 +46,7 @@ func defaultName(dsn *url.URL) string {
 	return opener.Name(place, dsn.Query(), map[string]string{"dc": "", "prefix": defaultPrefix})
 }
 
-func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
+func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if dsn.Hostname() == "" || dsn.Opaque != "" || dsn.Path != "" && dsn.Path != "/" {
 		return nil, fmt.Errorf("%w: a Consul DSN must have the form consul://:token@host:port?prefix=quorum", quorum.ErrInvalidOption)
 	}
@@ -53,7 +57,7 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	client, conns, err := newClient(dsn)
+	client, conns, err := newClient(credentials.Register(ctx, dsn, credentialFields))
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +77,7 @@ func parseOptions(dsn *url.URL) (options []Option, err error) {
 			return nil, fmt.Errorf("%w: parameter %s: Consul Enterprise namespaces and partitions cannot be set in a DSN", quorum.ErrUnsupported, key)
 		}
 	}
-	if err := opener.CheckParameters(dsn, "name", "prefix", "dc", "min-ttl", "ca", "cert", "key"); err != nil {
+	if err := opener.CheckParameters(dsn, "name", "prefix", "dc", "min-ttl", "token_file", "ca", "cert", "key"); err != nil {
 		return nil, err
 	}
 	if query.Has("prefix") {
@@ -95,8 +99,13 @@ func parseOptions(dsn *url.URL) (options []Option, err error) {
 // idleConnections is the maximum number of idle connections in the pool.
 const idleConnections = 64
 
-func newClient(dsn *url.URL) (*api.Client, *connections, error) {
-	files, err := tlsfiles.Config(dsn, "consuls", "ca")
+func newClient(source *credentials.Source) (*api.Client, *connections, error) {
+	dsn := source.DSN()
+	token, err := newACLToken(source)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
+	}
+	files, err := tlsfiles.Follow(source.DSN, "consuls", "ca")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -104,18 +113,18 @@ func newClient(dsn *url.URL) (*api.Client, *connections, error) {
 	// removes this one from every request.
 	config := &api.Config{Address: dsn.Host, Scheme: "http", Token: "placeholder"}
 	transport := &http.Transport{
-		MaxIdleConnsPerHost: idleConnections, IdleConnTimeout: time.Minute, TLSClientConfig: files,
-		ForceAttemptHTTP2:  true, // a custom TLS configuration would otherwise disable it
+		MaxIdleConnsPerHost: idleConnections, IdleConnTimeout: time.Minute,
+		ForceAttemptHTTP2:  true, // a custom TLS dialer would otherwise disable it
 		DisableCompression: true, // compressing a response costs the agent more than producing it
 	}
 	port := ":8500"
 	if files != nil {
 		config.Scheme, port = "https", ":8501"
+		transport.DialTLSContext = tlsDialer(files)
 	}
 	if dsn.Port() == "" {
 		config.Address += port
 	}
-	token, _ := dsn.User.Password()
 	config.HttpClient = &http.Client{Transport: dsnTransport{transport, token}}
 	client, err := api.NewClient(config)
 	if err != nil {
@@ -128,15 +137,15 @@ func newClient(dsn *url.URL) (*api.Client, *connections, error) {
 // request, and adds the DSN's ACL token.
 type dsnTransport struct {
 	base  http.RoundTripper
-	token string
+	token *aclToken
 }
 
 func (o dsnTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Del("Authorization")
 	r.Header.Del("X-Consul-Token")
-	if o.token != "" {
-		r.Header.Set("X-Consul-Token", o.token)
+	if token := o.token.get(); token != "" {
+		r.Header.Set("X-Consul-Token", token)
 	}
 	query := r.URL.Query()
 	query.Del("ns")

@@ -47,19 +47,13 @@ func TestConformanceOverTLS(t *testing.T) {
 // The server restarts with the certificates of another authority, and the client's files change to match.
 func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 	t.Parallel()
-	c, next := testserver.NewCertificates(t), testserver.NewCertificates(t)
+	c := testserver.NewCertificates(t)
 	node := testserver.Etcd(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
 	declareNew(t, store(t, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, TLS: clientTLS(t, c)})))
 	s := acceptance.Opened(t, etcdstore.Opener(), "etcds://"+node.Addr+"?cacert="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
 	r := newRequest("k", owner())
 	mustAcquire(t, s, r)
-	for path, source := range map[string]string{
-		c.CA: next.CA, c.Server.Cert: next.Server.Cert, c.Server.Key: next.Server.Key, c.Client.Cert: next.Client.Cert, c.Client.Key: next.Client.Key,
-	} {
-		if err := os.Rename(source, path); err != nil {
-			t.Fatal(err)
-		}
-	}
+	c.Replace(t)
 	node.Restart()
 	await(t, slack, "a renewal with the new certificates", func() bool { return second(s.Extend(t.Context(), r)) == nil })
 }

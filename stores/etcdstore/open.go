@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
@@ -70,7 +71,7 @@ func nameOf(dsn *url.URL) string {
 	return opener.Name(place, dsn.Query(), map[string]string{"prefix": defaultPrefix})
 }
 
-func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
+func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	endpoints, err := hosts(dsn)
 	if err != nil {
 		return nil, err
@@ -88,7 +89,9 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 		DialOptions: []grpc.DialOption{grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(windowSize)},
 		Logger:      zap.NewNop(), // the returned errors carry the same information
 	}
-	files, err := tlsfiles.Open(dsn, "etcds", "cacert")
+	source := credentials.Register(ctx, dsn, credentialFields)
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(currentLogin(source)))
+	files, err := tlsfiles.Follow(source.DSN, "etcds", "cacert")
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,9 @@ import (
 //   - name: the store's name, which all clients must agree on; see [New]
 //   - prefix: see [Prefix]
 //
+// After an authentication or connection failure, the store reads the credentials and the CA again,
+// so they can be rotated while a lock is held.
+//
 // Environment variables such as KUBECONFIG are ignored. [Store.Close] closes the connections.
 //
 // The default name consists of the scheme, the namespace, the context if given, and the prefix
@@ -56,11 +59,12 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if query.Has("prefix") {
 		options = append(options, Prefix(query.Get("prefix")))
 	}
-	config, err := loadConfig(query.Get("kubeconfig"), query.Get("context"))
+	file, name := query.Get("kubeconfig"), query.Get("context")
+	config, err := loadConfig(file, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
-	client, connections, err := newClient(config)
+	client, connections, err := newClient(config, func() (*rest.Config, error) { return reloadConfig(file, name) })
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
@@ -90,10 +94,10 @@ func loadConfig(file, name string) (*rest.Config, error) {
 
 // newClient returns a client for Leases only. The full clientset would link all Kubernetes API
 // types into the program.
-func newClient(config *rest.Config) (rest.Interface, connections, error) {
+func newClient(config *rest.Config, load func() (*rest.Config, error)) (rest.Interface, *reloadingTransport, error) {
 	scheme := runtime.NewScheme()
 	if err := coordination.AddToScheme(scheme); err != nil {
-		return nil, connections{}, err
+		return nil, nil, err
 	}
 	meta.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"})
 	group := coordination.SchemeGroupVersion
@@ -101,19 +105,10 @@ func newClient(config *rest.Config) (rest.Interface, connections, error) {
 	config.APIPath, config.GroupVersion = "/apis", &group
 	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	config.QPS = -1 // no rate limit in the client: a lock could expire while its renewal waits
-	config.UserAgent = rest.DefaultKubernetesUserAgent()
-	transport, err := rest.HTTPClientFor(config)
+	transport, err := newReloadingTransport(config, load)
 	if err != nil {
-		return nil, connections{}, err
+		return nil, nil, err
 	}
-	client, err := rest.RESTClientForConfigAndClient(config, transport)
-	return client, connections{transport}, err
-}
-
-type connections struct{ *http.Client }
-
-// Close closes idle connections. Those in use are closed when their requests finish.
-func (c connections) Close() error {
-	c.CloseIdleConnections()
-	return nil
+	client, err := rest.RESTClientForConfigAndClient(config, &http.Client{Transport: transport})
+	return client, transport, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
 )
 
@@ -47,6 +48,10 @@ func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"postgres", "postgresql"}, Open: open, Name: nameOf}
 }
 
+// credentialFields are the parts of a DSN that can be rotated, in addition to the password. The user
+// is not one of them, because poolers and hosting services use it to select a database.
+var credentialFields = credentials.Fields{Parameters: []string{"password", "passfile", "sslcert", "sslkey", "sslpassword", "sslrootcert"}}
+
 func nameOf(dsn *url.URL) string {
 	place := url.URL{Scheme: "postgres", Host: dsn.Host, Path: strings.TrimRight(dsn.Path, "/")}
 	parameters := map[string]string{"schema": defaultSchema}
@@ -56,7 +61,7 @@ func nameOf(dsn *url.URL) string {
 	return opener.Name(place, dsn.Query(), parameters)
 }
 
-func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
+func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	query := dsn.Query()
 	if dsn.Host == "" && query.Get("host")+query.Get("hostaddr") == "" || strings.Trim(dsn.Path, "/") == "" {
 		return nil, fmt.Errorf("%w: a postgres DSN has the form postgres://user@host:port/database, or "+
@@ -66,12 +71,13 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if query.Has("schema") {
 		options = append(options, Schema(query.Get("schema")))
 	}
-	config, err := poolConfig(*dsn)
+	source := credentials.Register(ctx, dsn, credentialFields)
+	config, err := poolConfig(source)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
 	if query.Get("listen") != "" {
-		options = append(options, listenOnDSN(*dsn))
+		options = append(options, listenOnDSN(source))
 	}
 	pool, err := pgxpool.NewWithConfig(context.Background(), config) // it connects on first use
 	if err != nil {
@@ -92,7 +98,8 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 func plaintext(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil }
 
 // poolConfig returns the configuration of the store's own pool.
-func poolConfig(dsn url.URL) (*pgxpool.Config, error) {
+func poolConfig(source *credentials.Source) (*pgxpool.Config, error) {
+	dsn := *source.DSN()
 	config, err := parseConfig(dsn)
 	if err != nil {
 		return nil, err
@@ -110,7 +117,7 @@ func poolConfig(dsn url.URL) (*pgxpool.Config, error) {
 	}
 	var order hostOrder
 	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
-		*c = *reload(dsn, c)
+		*c = *reload(*source.DSN(), c)
 		if c.ValidateConnect != nil { // otherwise the order decides which server is used
 			order.apply(&c.Config)
 		}
@@ -129,16 +136,20 @@ func reload(dsn url.URL, initial *pgx.ConnConfig) *pgx.ConnConfig {
 }
 
 // listenOnDSN is [ListenOn] for the address in a DSN's listen parameter.
-func listenOnDSN(dsn url.URL) Option {
-	query := dsn.Query()
-	query.Del("hostaddr")
-	dsn.Host, dsn.RawQuery = query.Get("listen"), query.Encode()
+func listenOnDSN(source *credentials.Source) Option {
+	current := func() url.URL {
+		dsn := *source.DSN()
+		query := dsn.Query()
+		query.Del("hostaddr")
+		dsn.Host, dsn.RawQuery = query.Get("listen"), query.Encode()
+		return dsn
+	}
 	return func(s *Store) error {
-		config, err := parseConfig(dsn)
+		config, err := parseConfig(current())
 		if err != nil {
 			return fmt.Errorf("%w: listen: %w", quorum.ErrInvalidOption, err)
 		}
-		s.direct = func() *pgx.ConnConfig { return reload(dsn, config.ConnConfig) }
+		s.direct = func() *pgx.ConnConfig { return reload(current(), config.ConnConfig) }
 		return nil
 	}
 }

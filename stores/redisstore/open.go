@@ -3,12 +3,9 @@ package redisstore
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
-	"os"
 	"path"
 	"runtime"
 	"strconv"
@@ -19,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
@@ -40,7 +38,7 @@ import (
 //   - password_file: a file that contains the password. It is read for every new connection,
 //     so the password can be rotated while a lock is held.
 //   - cacert, cert, key: PEM files with the certificate authorities to trust instead of the
-//     system's, the client certificate and its private key.
+//     system's, the client certificate and its private key. They are also read for every new connection.
 //   - sentinel_username, sentinel_password: the credentials for the Sentinels. Those before
 //     the host are for the primary. The TLS settings apply to both.
 //   - addr: a further Cluster node or Sentinel, which is not part of the default name.
@@ -64,7 +62,8 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	}
 	query := dsn.Query()
 	options, optionErr := takeOptions(query)
-	login, loginErr := newCredentials(ctx, dsn.User, take(query, "password_file"))
+	login := login{source: credentials.Register(ctx, dsn, credentialFields)}
+	_, _, loginErr := login.get(ctx) // so that a wrong path is reported immediately
 	if err := cmp.Or(checkNumbers(dsn), optionErr, loginErr); err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
@@ -73,12 +72,12 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if strings.HasPrefix(dsn.Scheme, "valkey") {
 		secure = "valkeys"
 	}
-	files, err := tlsfiles.Config(dsn, secure+suffix, "cacert")
-	if err != nil {
+	var err error
+	if login.files, err = tlsfiles.Follow(login.source.DSN, secure+suffix, "cacert"); err != nil {
 		return nil, err
 	}
 	name := take(query, "name")
-	for _, key := range []string{"max_retries", "cacert", "cert", "key"} {
+	for _, key := range []string{"max_retries", "password_file", "cacert", "cert", "key"} {
 		query.Del(key)
 	}
 	newClient := newServerClient
@@ -88,7 +87,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	case sentinelSuffix:
 		newClient = newSentinelClient
 	}
-	client, err := newClient(&url.URL{Scheme: base, Host: dsn.Host, Path: dsn.Path, RawQuery: query.Encode()}, files, login)
+	client, err := newClient(&url.URL{Scheme: base, Host: dsn.Host, Path: dsn.Path, RawQuery: query.Encode()}, login)
 	if err != nil {
 		return nil, malformed(err)
 	}
@@ -101,22 +100,21 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	return s, nil
 }
 
-func newServerClient(dsn *url.URL, files *tls.Config, login credentials) (redis.UniversalClient, error) {
+func newServerClient(dsn *url.URL, login login) (redis.UniversalClient, error) {
 	o, err := redis.ParseURL(dsn.String())
 	if err != nil {
 		return nil, err
 	}
-	addFiles(o.TLSConfig, files)
 	o.MaxRetries, o.DialerRetries, o.ContextTimeoutEnabled = -1, 1, true
 	o.DisableIdentity = true // CLIENT SETINFO costs every connection a round trip
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	o.CredentialsProviderContext = login.get
 	connSettings{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout, &o.ConnMaxIdleTime, &o.PoolSize, &o.PipelinePoolSize}.setDefaults()
-	o.Dialer = QuietDialer(o)
+	o.Dialer = quiet(login.dialer(o.DialTimeout, o.TLSConfig))
 	return redis.NewClient(o), nil
 }
 
-func newClusterClient(dsn *url.URL, files *tls.Config, login credentials) (redis.UniversalClient, error) {
+func newClusterClient(dsn *url.URL, login login) (redis.UniversalClient, error) {
 	if strings.Trim(dsn.Path, "/0") != "" || dsn.Query().Has("db") {
 		return nil, errors.New("a Cluster DSN cannot select a database")
 	}
@@ -124,21 +122,13 @@ func newClusterClient(dsn *url.URL, files *tls.Config, login credentials) (redis
 	if err != nil {
 		return nil, err
 	}
-	addFiles(o.TLSConfig, files)
 	o.MaxRetries, o.DialerRetries, o.ContextTimeoutEnabled, o.DisableIdentity = -1, 1, true, true
 	o.CredentialsProviderContext = login.get
 	o.ReadOnly, o.RouteByLatency, o.RouteRandomly = false, false, false // a replica may lack the latest votes
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	connSettings{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout, &o.ConnMaxIdleTime, &o.PoolSize, &o.PipelinePoolSize}.setDefaults()
-	o.Dialer = QuietDialer(&redis.Options{DialTimeout: o.DialTimeout, TLSConfig: o.TLSConfig})
+	o.Dialer = quiet(login.dialer(o.DialTimeout, o.TLSConfig))
 	return redis.NewClusterClient(o), nil
-}
-
-// addFiles copies the certificates that a DSN names into settings. Without TLS both are nil.
-func addFiles(settings, files *tls.Config) {
-	if settings != nil && files != nil {
-		settings.RootCAs, settings.Certificates = files.RootCAs, files.Certificates
-	}
 }
 
 // connSettings points to the connection settings that all kinds of client have.
@@ -285,68 +275,4 @@ func take(query url.Values, key string) string {
 	value := query.Get(key)
 	query.Del(key)
 	return value
-}
-
-// credentials are the user and the password of a DSN.
-type credentials struct {
-	user, password string
-	file           string // contains the password
-}
-
-// maxPasswordSize leaves room for the access tokens that cloud providers use as passwords.
-const maxPasswordSize = 64 << 10
-
-// newCredentials reads the password file once, so that a wrong path is reported immediately.
-func newCredentials(ctx context.Context, user *url.Userinfo, file string) (credentials, error) {
-	c := credentials{user: user.Username(), file: file}
-	if c.password, _ = user.Password(); c.password != "" && file != "" {
-		return c, errors.New("the DSN has both a password and password_file; remove one")
-	}
-	_, _, err := c.get(ctx)
-	return c, err
-}
-
-// get returns the credentials for a new connection. It reads the file every time, so that the
-// password can be rotated while a lock is held.
-func (c credentials) get(context.Context) (user, password string, err error) {
-	if c.file == "" {
-		return c.user, passwordFor(c.user, c.password), nil
-	}
-	if password, err = readPassword(c.file); err != nil {
-		return "", "", fmt.Errorf("password_file: %w", err)
-	}
-	return c.user, password, nil
-}
-
-// userOnly reports whether the DSN has the form redis://word@host. redis-cli reads that word
-// as a password, whereas go-redis and this package read it as a user.
-func (c credentials) userOnly() bool { return c.user != "" && c.password == "" && c.file == "" }
-
-func readPassword(path string) (string, error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return "", fmt.Errorf("%s must be a regular file, because it is read for every connection", path)
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxPasswordSize+1))
-	if err != nil {
-		return "", err
-	}
-	password := strings.TrimRight(strings.TrimPrefix(string(content), "\ufeff"), "\r\n")
-	if password == "" || len(content) > maxPasswordSize || strings.Contains(password, "\n") {
-		return "", fmt.Errorf("%s must contain only the password, on one line", path)
-	}
-	return password, nil
-}
-
-// passwordFor returns a placeholder for a user without a password, who may log in with any.
-// Otherwise go-redis would skip authentication and act as the default user.
-func passwordFor(user, password string) string {
-	if user != "" && password == "" {
-		return "none"
-	}
-	return password
 }

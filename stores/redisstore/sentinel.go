@@ -3,7 +3,6 @@ package redisstore
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -44,7 +43,7 @@ func sentinelPath(dsn *url.URL) (master, db string) {
 
 // newSentinelClient returns a client that follows the primary. As in every other DSN, the
 // user and password are those of the server that holds the locks.
-func newSentinelClient(dsn *url.URL, files *tls.Config, login credentials) (redis.UniversalClient, error) {
+func newSentinelClient(dsn *url.URL, login login) (redis.UniversalClient, error) {
 	query := dsn.Query()
 	for _, key := range []string{"master_name", "username", "password", "replica_only", "route_by_latency", "route_randomly"} {
 		if query.Has(key) {
@@ -55,23 +54,23 @@ func newSentinelClient(dsn *url.URL, files *tls.Config, login credentials) (redi
 	if master == "" {
 		return nil, errors.New("the master name is missing")
 	}
-	user, password := take(query, "sentinel_username"), take(query, "sentinel_password")
+	query.Del("sentinel_username")
+	query.Del("sentinel_password")
 	addrs := sentinelAddrs(dsn.Host)
 	query["addr"] = append(query["addr"], addrs[1:]...)
 	o, err := redis.ParseFailoverURL((&url.URL{Scheme: dsn.Scheme, Host: addrs[0], Path: "/" + db, RawQuery: query.Encode()}).String())
 	if err != nil {
 		return nil, err
 	}
-	o.MasterName, o.SentinelUsername, o.SentinelPassword = master, user, passwordFor(user, password)
+	o.MasterName, o.OnConnect = master, login.authenticateSentinel
 	o.CredentialsProviderContext = login.get
-	addFiles(o.TLSConfig, files)
 	if o.TLSConfig != nil {
 		o.TLSConfig.ServerName = "" // verify each server against its own address
 	}
 	o.MaxRetries, o.DialerRetries, o.ContextTimeoutEnabled, o.DisableIdentity = -1, 1, true, true
 	o.DialTimeout = cmp.Or(o.DialTimeout, sentinelDialTimeout)
 	connSettings{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout, &o.ConnMaxIdleTime, &o.PoolSize, &o.PipelinePoolSize}.setDefaults()
-	dial, sentinels := redis.NewDialer(&redis.Options{DialTimeout: o.DialTimeout, TLSConfig: o.TLSConfig}), o.SentinelAddrs
+	dial, sentinels := login.dialer(o.DialTimeout, o.TLSConfig), o.SentinelAddrs
 	o.SentinelAddrs = []string{anySentinel}
 	o.Dialer = quiet(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == anySentinel {

@@ -7,6 +7,7 @@
 //   - adding a new set, at any time
 //   - correcting or removing the new set, while the change has not begun or after it was abandoned
 //   - replacing the current set with the new one, once the change is opened
+//   - replacing the credentials of a store, at any time
 package livesets
 
 import (
@@ -52,13 +53,8 @@ type Set struct {
 	Spec
 	Store  *quorum.CombinedStore
 	Locker *quorum.Locker
-}
 
-func (s *Set) spec() *Spec {
-	if s == nil {
-		return nil
-	}
-	return &s.Spec
+	Credentials Credentials
 }
 
 // Client is a running Locker with the sets that it knows. It is not safe for concurrent use.
@@ -116,28 +112,38 @@ func (c *Client) CloseSets(ctx context.Context) (err error) {
 type Update struct {
 	Current, Next *Set // the sets after the edit
 	client        *Client
+	current, next []string // the DSNs of the two, which may have new credentials
 }
 
 // Prepare checks an edited configuration without applying it. next is nil if no change is
 // configured. open opens next, and is called only if that set is not open yet. Prepare contacts
 // the stores only if the sets differ from those of c.
 func (c *Client) Prepare(ctx context.Context, current, next *Spec, open func() (*Set, error)) (*Update, error) {
-	u := &Update{Current: c.Current, Next: c.Next, client: c}
+	u := &Update{Current: c.Current, Next: c.Next, client: c, current: current.Stores}
 	if next.Equal(current) { // the new list has been copied over the old one
 		next = nil
 	}
 	switch {
-	case current.Equal(c.Current.spec()):
-	case !current.Equal(c.Next.spec()):
+	case c.Current.matches(current):
+	case !c.Next.matches(current):
 		return nil, fmt.Errorf("%w: changing %s requires a membership change (new_stores, new_max_ttl or new_strategy) or a restart",
-			quorum.ErrInvalidOption, current.difference(&c.Current.Spec))
+			quorum.ErrInvalidOption, c.Current.difference(current))
 	case c.follow(ctx) != c.Next:
 		return nil, fmt.Errorf("%w: the new set cannot replace the old one because the stores do not show that the change is opened; "+
 			"keep both sets until quorum change apply has succeeded", quorum.ErrInvalidOption)
 	default:
 		u.Current, u.Next = c.Next, nil
 	}
-	if next.Equal(u.Next.spec()) {
+	if err := u.Current.checkRotation(ctx, current); err != nil {
+		return nil, err
+	}
+	if next != nil {
+		u.next = next.Stores
+	}
+	if u.Next.matches(next) {
+		if err := u.Next.checkRotation(ctx, next); err != nil {
+			return nil, err
+		}
 		return u, nil
 	}
 	if u.Next != nil && !u.Next.Equal(&u.Current.Spec) && c.mayHaveBegun(ctx) {
@@ -203,6 +209,11 @@ func (u *Update) Discard(ctx context.Context) error {
 // Commit applies the edit. During a change it reads the stage, even if nothing was edited.
 func (u *Update) Commit(ctx context.Context) {
 	c := u.client
+	u.Current.rotate(u.current)
+	u.Next.rotate(u.next)
+	for _, set := range c.retired {
+		set.rotate(u.current)
+	}
 	if c.Next != nil && c.Next != u.Next {
 		if u.Current == c.Next {
 			c.retired = append(c.retired, c.Current)

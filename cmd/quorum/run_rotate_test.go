@@ -1,0 +1,50 @@
+//go:build linux
+
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorum/internal/testserver"
+)
+
+func TestRunPicksUpRotatedCredentials(t *testing.T) {
+	t.Parallel()
+	node := testserver.Redis(t, testserver.RedisConfig("user blue on >old-secret ~* &* +@all", "user green on >new-secret ~* &* +@all"))
+	admin := redis.NewClient(&redis.Options{Addr: node.Addr})
+	defer admin.Close()
+	file := filepath.Join(t.TempDir(), "stores")
+	putLines(t, file, "redis://blue:old-secret@"+node.Addr)
+	run(t, "", "init", "--yes", "--stores-file", file).expect(0)
+	holder := hold(t, "", "key", "--stores-file", file)
+
+	putLines(t, file, "redis://green:bad-secret@"+node.Addr)
+	holder.awaitStderr("not with the new ones")
+	if strings.Contains(holder.stderr.String(), "-secret") {
+		t.Errorf("the warning shows a password: %s", holder.stderr)
+	}
+
+	putLines(t, file, "redis://green:new-secret@"+node.Addr)
+	if err := admin.Do(t.Context(), "acl", "deluser", "blue").Err(); err != nil {
+		t.Fatal(err)
+	}
+	vote := func() string { return admin.Get(t.Context(), "{quorum}:vote:key").Val() }
+	before := vote()
+	eventually(t, time.Minute, "a renewal", func() bool { now := vote(); return now != before && now != "" })
+	holder.stillHolds()
+}
+
+func TestDoctorReportsDisagreementAboutVoteAfterRestart(t *testing.T) {
+	t.Parallel()
+	dsn := "redis://" + testserver.Redis(t).Addr + "?name=a"
+	run(t, dsn, "init", "--yes").expect(0)
+	run(t, dsn+"&vote_after_restart=true", "run", "key", "--", "true").expect(0).mentions("disagree about vote_after_restart")
+	for _, dsn := range []string{dsn, dsn + "&vote_after_restart=true"} {
+		run(t, dsn, "doctor").expect(70).output("warning  store a: clients disagree about vote_after_restart")
+	}
+}

@@ -1,0 +1,92 @@
+package config_test
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/config"
+	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+// passwordStore is a client of a memory store. It needs a valid password to renew and inspect.
+type passwordStore struct {
+	quorum.Store
+	source *credentials.Source
+	valid  *sync.Map
+}
+
+func (s passwordStore) login() error {
+	password, _ := s.source.DSN().User.Password()
+	if _, ok := s.valid.Load(password); !ok {
+		return quorum.Undelivered(errors.New("wrong password"))
+	}
+	return nil
+}
+
+func (s passwordStore) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
+	if err := s.login(); err != nil {
+		return quorum.Grant{}, err
+	}
+	return s.Store.Extend(ctx, r)
+}
+
+func (s passwordStore) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
+	if err := s.login(); err != nil {
+		return quorum.State{}, err
+	}
+	return s.Store.(quorum.Inspector).Inspect(ctx, r)
+}
+
+func TestReloadRotatesCredentials(t *testing.T) {
+	var valid sync.Map
+	data := memstore.New("db://host")
+	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		return passwordStore{data, credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
+	}}
+	valid.Store("first", true)
+	path := write(t, "locks.yaml", "stores: db://app:first@host")
+	set, err := config.Load(t.Context(), path, nil, opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close(t.Context())
+	lease := must(resource(t, set, config.Default).Acquire(t.Context(), "k", quorum.TTL(time.Minute)))
+	reload := func(dsn, want string) {
+		t.Helper()
+		if err := os.WriteFile(path, []byte("stores: "+dsn), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := set.Reload(nil); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Fatalf("Reload with %s = %v, want %q", dsn, err, want)
+		}
+	}
+	renew := func() {
+		t.Helper()
+		if err := lease.Extend(t.Context(), time.Minute); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	reload("db://app:second@host", "not with the new ones")
+	reload("db://other:first@host", "membership change")
+	reload("db://app:second@elsewhere", "membership change")
+	renew()
+
+	valid.Store("second", true)
+	reload("db://app:second@host", "")
+	valid.Delete("first")
+	renew()
+
+	valid.Clear() // as in an outage, which must not block a rotation
+	reload("db://app:third@host", "")
+	valid.Store("third", true)
+	renew()
+}

@@ -1,0 +1,91 @@
+// Package credentials lets an open store pick up new credentials, from a file or from an edited DSN.
+//
+// An opener calls [Register] and reads [Source.DSN] whenever it authenticates. A caller that wants to
+// rotate credentials passes a [Registry] in the context of quorum.Open, so that rotation needs no
+// public API and works through openers that wrap others.
+package credentials
+
+import (
+	"context"
+	"net/url"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorum/internal/dsn"
+)
+
+// Fields lists the parts of a DSN, other than the password, that a store reads again when it
+// authenticates. None of them may influence which data the store uses.
+type Fields struct {
+	User       bool // the user name may be replaced, added or removed
+	Parameters []string
+	// KeepLogin means that the client must be created differently if the DSN has no user or no
+	// password, so that neither may be added or removed.
+	KeepLogin bool
+}
+
+// Source holds the current DSN of a store. It is safe for concurrent use.
+type Source struct {
+	fields  Fields
+	current atomic.Pointer[url.URL]
+}
+
+// Registry maps the names of stores to their sources. Stores without credentials have none.
+type Registry map[string]*Source
+
+type registryKey struct{}
+
+// Collect returns a context for quorum.Open, and the registry that the openers fill.
+func Collect(ctx context.Context) (context.Context, Registry) {
+	r := Registry{}
+	return context.WithValue(ctx, registryKey{}, r), r
+}
+
+// Register returns the source for the DSN that an opener received, and adds it to the registry of
+// ctx, if there is one.
+func Register(ctx context.Context, u *url.URL, fields Fields) *Source {
+	s, initial := &Source{fields: fields}, *u
+	s.current.Store(&initial)
+	if r, ok := ctx.Value(registryKey{}).(Registry); ok {
+		r[u.Query().Get("name")] = s
+	}
+	return s
+}
+
+// DSN returns the current DSN, in the form that an opener receives. The caller must not modify it.
+func (s *Source) DSN() *url.URL { return s.current.Load() }
+
+// Rotates reports whether two DSNs, as a user writes them, differ in nothing but credentials. It is
+// false for a nil Source.
+func (s *Source) Rotates(from, to string) bool {
+	a, errA := dsn.Parse(from)
+	b, errB := dsn.Parse(to)
+	return s != nil && errA == nil && errB == nil && s.withoutCredentials(a) == s.withoutCredentials(b)
+}
+
+func (s *Source) withoutCredentials(u *url.URL) string {
+	user := u.User.Username()
+	password, _ := u.User.Password()
+	rest := *dsn.NewTarget(u, func(*url.URL) string { return "" }).URL
+	query := rest.Query()
+	for _, key := range s.fields.Parameters {
+		query.Del(key)
+	}
+	query.Set("domain", u.Query().Get("domain"))
+	switch {
+	case !s.fields.User:
+		rest.User = url.User(user)
+	case s.fields.KeepLogin && user != "" && password != "":
+		rest.User = url.User("any")
+	default:
+		rest.User = nil
+	}
+	rest.RawQuery = query.Encode()
+	return rest.String()
+}
+
+// Rotate makes the store use the credentials of a DSN that [Source.Rotates] has accepted.
+func (s *Source) Rotate(to string) {
+	if u, err := dsn.Parse(to); err == nil {
+		s.current.Store(dsn.NewTarget(u, func(*url.URL) string { return s.DSN().Query().Get("name") }).URL)
+	}
+}

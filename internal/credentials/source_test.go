@@ -1,0 +1,41 @@
+package credentials_test
+
+import (
+	"net/url"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/credentials"
+)
+
+func TestOnlyCredentialsRotate(t *testing.T) {
+	const from = "db://app:old@host:1/data?prefix=p&cert=a"
+	password := credentials.Fields{Parameters: []string{"cert"}}
+	user := credentials.Fields{Parameters: []string{"cert"}, User: true}
+	login := credentials.Fields{Parameters: []string{"cert"}, User: true, KeepLogin: true}
+	for _, row := range []struct {
+		fields credentials.Fields
+		to     string
+		want   bool
+	}{
+		{password, "db://app:new@host:1/data?cert=b&prefix=p", true},
+		{password, "db://app@host:1/data?prefix=p", true},
+		{password, "db://other:old@host:1/data?prefix=p&cert=a", false},
+		{user, "db://other:new@host:1/data?prefix=p&cert=a", true},
+		{user, "db://host:1/data?prefix=p&cert=a", true},
+		{login, "db://other:new@host:1/data?prefix=p&cert=a", true},
+		{login, "db://app@host:1/data?prefix=p&cert=a", false},
+		{user, "db://app:new@other:1/data?prefix=p&cert=a", false},
+		{user, "db://app:new@host:2/data?prefix=p&cert=a", false},
+		{user, "db://app:new@host:1/other?prefix=p&cert=a", false},
+		{user, "dbs://app:new@host:1/data?prefix=p&cert=a", false},
+		{user, "db://app:new@host:1/data?prefix=q&cert=a", false},
+		{user, from + "&name=other", false},
+		{user, from + "&domain=other", false},
+		{user, from + "&unknown=1", false},
+		{user, "not a DSN", false},
+	} {
+		if got := credentials.Register(t.Context(), &url.URL{}, row.fields).Rotates(from, row.to); got != row.want {
+			t.Errorf("%+v: Rotates(%s) = %v, want %v", row.fields, row.to, got, row.want)
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package livesets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/credentials"
+)
+
+// OpenFunc opens stores and combines them with the given strategy.
+type OpenFunc func(context.Context, quorum.Strategy, []string) (*quorum.CombinedStore, error)
+
+// Credentials gives access to the credentials of a set's stores. With the zero value, none can be rotated.
+type Credentials struct {
+	sources credentials.Registry
+	open    OpenFunc
+}
+
+// OpenStores calls open, and also returns the value for [Set.Credentials].
+func OpenStores(ctx context.Context, s quorum.Strategy, dsns []string, open OpenFunc) (*quorum.CombinedStore, Credentials, error) {
+	ctx, sources := credentials.Collect(ctx)
+	store, err := open(ctx, s, dsns)
+	return store, Credentials{sources, open}, err
+}
+
+// source returns the source of store i, or nil if the store cannot rotate its credentials.
+func (s *Set) source(i int) *credentials.Source {
+	return s.Credentials.sources[s.Store.Members()[i].Name()]
+}
+
+// Rotated returns the DSNs of s, each replaced by the one in dsns that differs only in credentials.
+func (s *Set) Rotated(dsns []string) []string {
+	result := slices.Clone(s.Stores)
+	for i, old := range s.Stores {
+		if slices.Contains(dsns, old) {
+			continue
+		}
+		if j := slices.IndexFunc(dsns, func(dsn string) bool { return s.source(i).Rotates(old, dsn) }); j >= 0 {
+			result[i] = dsns[j]
+		}
+	}
+	return result
+}
+
+// difference is like [Spec.difference], but ignores credentials that can be rotated.
+func (s *Set) difference(edited *Spec) string {
+	return edited.difference(&Spec{s.Rotated(edited.Stores), s.Strategy, s.MaxTTL})
+}
+
+// matches reports whether edited configures s, possibly with other credentials, or both are nil.
+func (s *Set) matches(edited *Spec) bool {
+	if s == nil || edited == nil {
+		return s == nil && edited == nil
+	}
+	return s.difference(edited) == ""
+}
+
+// rotate makes the stores of s use the credentials in dsns. s may be nil.
+func (s *Set) rotate(dsns []string) {
+	if s == nil {
+		return
+	}
+	rotated := s.Rotated(dsns)
+	for i, dsn := range rotated {
+		if dsn != s.Stores[i] {
+			s.source(i).Rotate(dsn)
+		}
+	}
+	s.Stores = rotated
+}
+
+const (
+	trialKey       = "quorum-credentials" // any key will do, since it is only inspected
+	trialCallLimit = 2 * time.Second
+)
+
+// checkRotation tries the new credentials in edited, which matches s, on separate connections. It
+// rejects them if a store fails with them but works with the current ones, so that a typo does not
+// end a lease. A store that is down or slow proves nothing, and must not block the rotation.
+func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
+	if s == nil || edited.Equal(&s.Spec) {
+		return nil
+	}
+	dsns := s.Rotated(edited.Stores)
+	store, err := s.Credentials.open(ctx, s.Strategy, dsns)
+	if err != nil {
+		return err
+	}
+	trial, err := quorum.New(store, quorum.TTL(s.MaxTTL), quorum.MaxTTL(s.MaxTTL), quorum.CallLimit(min(trialCallLimit, s.MaxTTL)))
+	if err != nil {
+		return errors.Join(err, store.Close())
+	}
+	with, err := trial.Inspect(ctx, trialKey)
+	_ = trial.Close(ctx) // it holds no locks
+	if err != nil {
+		return err
+	}
+	var without *quorum.Status
+	for i, tried := range with.Stores {
+		if _, timedOut := errors.AsType[timeoutError](tried.Err); dsns[i] == s.Stores[i] || responded(tried) || timedOut {
+			continue
+		}
+		if without == nil {
+			if without, err = s.Locker.Inspect(ctx, trialKey); err != nil {
+				return err
+			}
+		}
+		if slices.ContainsFunc(without.Stores, func(o quorum.StoreStatus) bool { return o.Name == tried.Name && responded(o) }) {
+			return fmt.Errorf("%w: store %s works with the current credentials but not with the new ones; "+
+				"correct them, or add them to the server first: %v", quorum.ErrInvalidOption, tried.Name, tried.Err)
+		}
+	}
+	return ctx.Err()
+}
+
+// timeoutError is the error of a call that got no response in time.
+type timeoutError interface {
+	error
+	TimedOutAfter() (limit time.Duration, callLimit bool)
+}
+
+// responded reports whether a store accepted the client's credentials.
+func responded(s quorum.StoreStatus) bool {
+	return s.Err == nil || errors.Is(s.Err, quorum.ErrMismatch)
+}

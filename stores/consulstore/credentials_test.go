@@ -1,0 +1,55 @@
+package consulstore_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/consulstore"
+)
+
+func TestRotatedTokenAppliesToRunningStore(t *testing.T) {
+	t.Parallel()
+	node := testserver.Consul(t, testserver.ConsulTokens(management))
+	old, next := restrictedToken(t, node, "quorum", "old"), restrictedToken(t, node, "quorum", "next")
+	declareNew(t, store(t, tokenClient(t, node, old)))
+	file := filepath.Join(t.TempDir(), "token")
+	write := func(token string) {
+		if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(old)
+	inline, rotate := acceptance.Rotating(t, consulstore.Opener(), "consul://:"+old+"@"+node.Addr)
+	fromFile := acceptance.Opened(t, consulstore.Opener(), "consul://"+node.Addr+"?token_file="+file)
+	first, second := longRequest("first"), longRequest("second")
+	acceptance.MustAcquire(t, inline, first)
+	acceptance.MustAcquire(t, fromFile, second)
+
+	rotate("consul://:" + next + "@" + node.Addr)
+	write(next)
+	token, _, err := tokenClient(t, node, old).ACL().TokenReadSelf(nil)
+	if err == nil {
+		_, err = tokenClient(t, node, management).ACL().TokenDelete(token.AccessorID, nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	acceptance.AwaitRenewal(t, inline, first)
+	acceptance.AwaitRenewal(t, fromFile, second)
+}
+
+func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
+	t.Parallel()
+	c := testserver.NewCertificates(t)
+	node := testserver.Consul(t, testserver.ConsulTLS(c.CA, c.Server.Cert, c.Server.Key))
+	declareNew(t, store(t, client(t, node.Addr)))
+	s := acceptance.Opened(t, consulstore.Opener(), "consuls://"+node.AddrTLS+"?ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
+	r := longRequest("k")
+	acceptance.MustAcquire(t, s, r)
+	c.Replace(t)
+	node.Restart()
+	acceptance.AwaitRenewal(t, s, r)
+}

@@ -1,0 +1,116 @@
+package kubestore
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/client-go/rest"
+)
+
+// reloadInterval is the minimum time between two reads of the client configuration.
+const reloadInterval = time.Second
+
+// reloadConfig is like loadConfig, but does not block on a named pipe that has already been read.
+func reloadConfig(file, name string) (*rest.Config, error) {
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("the kubeconfig is not a regular file")
+	}
+	return loadConfig(file, name)
+}
+
+// reloadingTransport reads the client configuration again after a request that new credentials might
+// have saved. client-go follows token and certificate files, but not the kubeconfig itself.
+type reloadingTransport struct {
+	load    func() (*rest.Config, error)
+	current atomic.Pointer[http.Client]
+
+	mu       sync.Mutex // held during reload
+	host     string
+	loaded   loadedCredentials
+	loadedAt time.Time
+}
+
+// loadedCredentials are the parts of a configuration that can be rotated.
+type loadedCredentials struct {
+	tls                              rest.TLSClientConfig // with the contents of its files
+	token, tokenFile, user, password string
+}
+
+func credentialsOf(config *rest.Config) (loadedCredentials, error) {
+	c := rest.CopyConfig(config)
+	err := rest.LoadTLSFiles(c)
+	return loadedCredentials{c.TLSClientConfig, c.BearerToken, c.BearerTokenFile, c.Username, c.Password}, err
+}
+
+func newReloadingTransport(config *rest.Config, load func() (*rest.Config, error)) (*reloadingTransport, error) {
+	t := &reloadingTransport{load: load, host: config.Host}
+	return t, t.use(config)
+}
+
+// use replaces the client if config has other credentials.
+func (t *reloadingTransport) use(config *rest.Config) error {
+	loaded, err := credentialsOf(config)
+	old := t.current.Load()
+	if err != nil || old != nil && reflect.DeepEqual(loaded, t.loaded) {
+		return err
+	}
+	config = rest.CopyConfig(config)
+	config.UserAgent = rest.DefaultKubernetesUserAgent()
+	// client-go caches transports by the path of a CA file that it reloads only every few minutes.
+	config.CAData, config.CAFile = loaded.tls.CAData, ""
+	client, err := rest.HTTPClientFor(config)
+	if err != nil {
+		return err
+	}
+	t.loaded = loaded
+	if t.current.Store(client); old != nil {
+		utilnet.CloseIdleConnectionsFor(transportOf(old))
+	}
+	return nil
+}
+
+// transportOf allows for the default client, which client-go returns if nothing is configured.
+func transportOf(c *http.Client) http.RoundTripper {
+	if c.Transport == nil {
+		return http.DefaultTransport
+	}
+	return c.Transport
+}
+
+// RoundTrip does not repeat a failed request. The Locker does, and then uses the new credentials.
+func (t *reloadingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := transportOf(t.current.Load()).RoundTrip(r)
+	if err != nil && r.Context().Err() == nil ||
+		err == nil && (response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden) {
+		t.reload()
+	}
+	return response, err
+}
+
+// reload keeps the current credentials if the configuration is invalid, as it may be during a
+// replacement, or names another server, to which these requests do not go.
+func (t *reloadingTransport) reload() {
+	if !t.mu.TryLock() {
+		return
+	}
+	defer t.mu.Unlock()
+	if time.Since(t.loadedAt) < reloadInterval {
+		return
+	}
+	t.loadedAt = time.Now()
+	if config, err := t.load(); err == nil && config.Host == t.host {
+		_ = t.use(config)
+	}
+}
+
+// Close closes idle connections. Those in use are closed when their requests finish.
+func (t *reloadingTransport) Close() error {
+	t.current.Load().CloseIdleConnections()
+	return nil
+}

@@ -1,0 +1,55 @@
+//go:build linux
+
+package pgstore_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/pgstore"
+)
+
+func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
+	t.Parallel()
+	node := testserver.Postgres(t)
+	admin := pool(t, node.URL())
+	if err := os.WriteFile(one[string](t, admin, "show hba_file"), []byte("host all postgres all trust\nhost all app all scram-sha-256\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node.Restart()
+	admin.Reset()
+	run(t, admin, "create role app login superuser password 'old'")
+	declareNew(t, store(t, admin))
+	s, rotate := acceptance.Rotating(t, pgstore.Opener(), "postgres://app:old@"+node.Addr+"/postgres")
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	run(t, admin, "alter role app password 'n+w'")
+	rotate("postgres://app@" + node.Addr + "/postgres?password=n+w")
+	run(t, admin, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
+	await(t, "the connections to end", func() bool {
+		return one[int](t, admin, "select count(*) from pg_stat_activity where usename = 'app'") == 0
+	})
+	acceptance.AwaitRenewal(t, s, r)
+}
+
+func TestOtherUserIsNotARotation(t *testing.T) {
+	const dsn = "postgres://app.blue:secret@db/locks?name=a"
+	ctx, sources := credentials.Collect(t.Context())
+	set, err := quorum.Open(ctx, []string{dsn}, pgstore.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+	for to, want := range map[string]bool{
+		"postgres://app.blue:other@db/locks?name=a": true, "postgres://app.green:secret@db/locks?name=a": false,
+		dsn + "&user=other": false, dsn + "&service=other": false, dsn + "&schema=other": false,
+	} {
+		if got := sources["a"].Rotates(dsn, to); got != want {
+			t.Errorf("Rotates(%s) = %v, want %v", to, got, want)
+		}
+	}
+}

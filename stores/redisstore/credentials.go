@@ -1,0 +1,90 @@
+package redisstore
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/tlsfiles"
+)
+
+// credentialFields are the parts of a DSN that can be rotated. An ACL user selects no data.
+var credentialFields = credentials.Fields{
+	User: true, Parameters: []string{"password_file", "sentinel_username", "sentinel_password", "cacert", "cert", "key"},
+}
+
+// login provides the current credentials of a DSN to each new connection, so that they can be
+// rotated while a lock is held.
+type login struct {
+	source *credentials.Source
+	files  *tlsfiles.Files // nil without TLS
+}
+
+// get returns the user and the password for the server that holds the locks.
+func (l login) get(context.Context) (user, password string, err error) {
+	dsn := l.source.DSN()
+	user, file := dsn.User.Username(), dsn.Query().Get("password_file")
+	switch password, _ = dsn.User.Password(); {
+	case file == "":
+		return user, passwordFor(user, password), nil
+	case password != "":
+		return "", "", errors.New("the DSN has both a password and password_file; remove one")
+	}
+	if password, err = credentials.ReadFile(file, "password"); err != nil {
+		return "", "", fmt.Errorf("password_file: %w", err)
+	}
+	return user, password, nil
+}
+
+// userOnly reports whether the DSN has the form redis://word@host. redis-cli reads that word
+// as a password, whereas go-redis and this package read it as a user.
+func (l login) userOnly() bool {
+	dsn := l.source.DSN()
+	password, _ := dsn.User.Password()
+	return dsn.User.Username() != "" && password == "" && dsn.Query().Get("password_file") == ""
+}
+
+// passwordFor returns a placeholder for a user without a password, who may log in with any.
+// Otherwise go-redis would skip authentication and act as the default user.
+func passwordFor(user, password string) string {
+	if user != "" && password == "" {
+		return "none"
+	}
+	return password
+}
+
+// primaryAddr is the address that go-redis gives the client for the primary of a Sentinel deployment.
+const primaryAddr = "FailoverClient"
+
+// authenticateSentinel is the OnConnect hook of a Sentinel deployment. go-redis has no credentials
+// provider for the Sentinels, and calls this hook for the primary as well.
+func (l login) authenticateSentinel(ctx context.Context, conn *redis.Conn) error {
+	query := l.source.DSN().Query()
+	switch user, password := query.Get("sentinel_username"), query.Get("sentinel_password"); {
+	case user+password == "" || strings.Contains(conn.String(), "<"+primaryAddr+" "):
+		return nil
+	case user == "":
+		return conn.Auth(ctx, password).Err()
+	default:
+		return conn.AuthACL(ctx, user, passwordFor(user, password)).Err()
+	}
+}
+
+// dialer returns a dialer that adds the current certificates to settings, which is nil without TLS.
+func (l login) dialer(timeout time.Duration, settings *tls.Config) dialer {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		current := settings.Clone()
+		if current != nil {
+			files := l.files.Config()
+			current.RootCAs, current.GetClientCertificate = files.RootCAs, files.GetClientCertificate
+		}
+		return redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: current})(ctx, network, addr)
+	}
+}
