@@ -110,7 +110,7 @@ type SetChange struct {
 	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
 	retired   Set                     // see Member
 	hung      Set                     // stores whose last call timed out; surveys do not wait for them
-	seenEarly Set                     // stores that served only the new set in a survey that did not show it open
+	seenEarly Set                     // stores that served only the new set in the last survey, which did not show it open
 	failing   Set                     // stores whose last update failed
 	stuck     Set                     // stores whose last two updates failed; they count as unresponsive
 	reachable Set                     // stores that responded to the last finished survey
@@ -424,8 +424,9 @@ func (c *SetChange) plan(now clock.Instant) {
 	}
 	// A survey is not atomic, so a store that seems to serve the new set too early may only have been
 	// read after a concurrent run had finished. A second survey would show that in the other stores.
-	if early := c.between(ChangeDone, ChangeDone); !c.mayOpen && early&^c.seenEarly != 0 {
-		c.seenEarly |= early
+	early := c.between(ChangeDone, ChangeDone)
+	if c.seenEarly &= early; !c.mayOpen && early != c.seenEarly {
+		c.seenEarly = early
 		c.survey(now)
 		return
 	}
@@ -538,10 +539,14 @@ func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bo
 		if !stores.Has(i) || from >= goal && !early && !last {
 			continue
 		}
-		if early {
-			goal = ChangeJoined // it served the new set too early; it must not serve the old one again
+		target := c.target(goal)
+		switch {
+		case early && c.cfg.OldStores.Has(i) && !c.oldServed():
+			target = committed(c.cfg.Joint) // data loss may hide that the change was complete, so it must not be abandoned
+		case early:
+			target = c.target(ChangeJoined) // it served the new set too early; it must not serve the old one again
 		}
-		moves, asked = append(moves, move{i, ServeOrder{c.sets[i], c.target(goal)}}), asked.With(i)
+		moves, asked = append(moves, move{i, ServeOrder{c.sets[i], target}}), asked.With(i)
 	}
 	if len(moves) == 0 {
 		return false

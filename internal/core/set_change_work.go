@@ -84,11 +84,12 @@ func (c *SetChange) prepareAdded(now clock.Instant) bool {
 // and so need WorkReadmit. If MaxTTL rises, an opening that data loss may hide counts as well, because
 // a client of the old set would have started too short a quarantine.
 func (c *SetChange) outdated() Set {
-	opening := c.between(ChangeOpened, ChangeDone) | c.serving(committed(c.cfg.Joint))
+	// An added store that serves only the new set is no evidence, because a client may have bound it.
+	opening := c.between(ChangeOpened, ChangeOpened) | c.cfg.OldStores&(c.between(ChangeDone, ChangeDone)|c.serving(committed(c.cfg.Joint)))
 	switch stores := c.cfg.NewStores; {
 	case c.cfg.Lengthens && c.mayOpen:
 		return stores & c.between(ChangeOld, ChangeJoining)
-	case c.mayOpen, c.cfg.Lengthens && !c.oldServed() && opening&c.cfg.OldStores != 0:
+	case c.mayOpen, c.cfg.Lengthens && !c.oldServed() && opening != 0:
 		return stores & c.between(ChangeOld, ChangeOld)
 	}
 	return 0

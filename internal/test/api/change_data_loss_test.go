@@ -136,3 +136,41 @@ func TestOutdatedClientDoesNotShortenAQuarantineAfterMaxTTLWasRaised(t *testing.
 		})
 	}
 }
+
+func TestRepeatedChangeDoesNotMakeACompletedChangeAbandonable(t *testing.T) {
+	for name, c := range map[string]struct{ missed, lost []int }{
+		"two new stores lose their data":                {nil, []int{3, 4}},
+		"one missed the change, another loses its data": {[]int{4}, []int{3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 6, func(t *testing.T, b *bed) {
+				r := rollout{b, threeStores, otherStores}
+				b.useOnce(r.old)
+				r.without(c.missed...).change(quorum.ChangeDone)
+				holder := must(t, r.without(c.missed...).lockerFor(r.new), "k", quorum.NoRenew())
+				if err := holder.SetValue(t.Context(), "written after the change"); err != nil {
+					t.Fatal(err)
+				}
+				b.settle()
+				for _, i := range c.lost {
+					b.memory[i].Restart(false)
+				}
+				_, _ = r.attempt(quorum.ChangeDone, 2*time.Second) // interrupted
+				if _, err := r.attempt(quorum.ChangeOld, 2*time.Second); err != nil {
+					return
+				}
+				t.Error("a completed change was abandoned")
+				other := must(t, b.lockerFor(r.old), "k", quorum.Wait(time.Second))
+				if holder.Err() == nil {
+					t.Errorf("two holders; the first is valid for %v", holder.Remaining())
+				}
+				if other.Token() <= holder.Token() {
+					t.Errorf("token %d after %d", other.Token(), holder.Token())
+				}
+				if value, err := other.Value(t.Context()); err == nil && value != "written after the change" {
+					t.Errorf("value = %q", value)
+				}
+			})
+		})
+	}
+}

@@ -156,3 +156,23 @@ func TestAbandonIsRejectedIfTheNewSetRecordsThatTheOldOneIsRetired(t *testing.T)
 		checkSingleHolder(t, holder, b.lockerFor(r.old), 10*time.Second)
 	})
 }
+
+func TestOpeningThatOnlyAnAddedStoreShowsRestartsTheQuarantine(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, b *bed) {
+		r := rollout{b, layout{stores: []int{0, 1, 2}, maxTTL: 5 * time.Second}, layout{stores: []int{0, 3, 4}, maxTTL: time.Minute}}
+		b.useOnce(r.old)
+		r.advance(time.Second, quorum.ChangeJoined)
+		r.without(2, 4).change(quorum.ChangeOpened)
+		holder := must(t, r.without(4).lockerFor(r.new), "k", quorum.TTL(time.Minute), quorum.NoRenew())
+		b.settle()
+		b.memory[0].Restart(false)
+		b.useOnce(r.old)
+		_, _ = r.without(1).attempt(quorum.ChangeDone, 3*time.Second)
+		joint, err := quorum.Between(b.lockerFor(r.old), b.lockerFor(r.new))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = joint.Close(t.Context()) }()
+		checkSingleHolder(t, holder, joint, 45*time.Second)
+	})
+}
