@@ -367,7 +367,7 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	failure := l.acquireError(now, n)
 	l.cause, l.pending.failure = failure, failure
 	p := l.pending
-	p.undecided = n.End == core.EndWaitLimit && n.Failure == core.FailureNone
+	p.undecided = n.End == core.EndWaitLimit && l.failureReason(n) == core.FailureNone
 	mayRepeat := p.mayRepeat && n.End == core.EndDecided
 	switch {
 	case n.End == core.EndMoved:

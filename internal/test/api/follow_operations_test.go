@@ -271,3 +271,41 @@ func TestCancellationDuringAReadingOfTheStageIsNotAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestParkedWaiterReportsAnOutageThatBeginsAfterAMove(t *testing.T) {
+	for name, moves := range map[string]bool{"without a move": false, "after a move": true} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 6, func(t *testing.T, b *bed) {
+				for _, s := range b.spoil {
+					s.Pretend(func(l *quorum.Limits) { l.Queues = false })
+				}
+				r := rollout{b, threeStores, otherStores}
+				holder := must(t, r.client(), "k")
+				waiting := r.without()
+				l := waiting.client()
+				const waiters = 3
+				errs := make(chan error, waiters)
+				for range waiters {
+					go func() {
+						_, err := l.Acquire(t.Context(), "k", quorum.Wait(time.Minute))
+						errs <- err
+					}()
+				}
+				b.settle()
+				if moves {
+					r.advance(0, quorum.ChangeJoining)
+				}
+				time.Sleep(3 * time.Second)
+				waiting.down(0, 1, 2, 3, 4, 5)
+				if err := holder.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				for range waiters {
+					if err := <-errs; errors.Is(err, quorum.ErrHeld) || !errors.Is(err, quorum.ErrNoQuorum) {
+						t.Errorf("the lock has been free and all stores unreachable for 56s, but Acquire = %v", err)
+					}
+				}
+			})
+		})
+	}
+}
