@@ -95,6 +95,11 @@ func (l *Locker) shutDown(ctx context.Context) error {
 		change.Finish(ctx)
 	}
 	l.backend().close(ctx)
+	select {
+	case <-l.leases.Drained: // a lease may have stopped waiting for a renewal before its timeout
+		l.pool.ExpireCalls()
+	default:
+	}
 	l.pool.Close()
 	l.reports.Flush(ctx)
 	l.reports.Close()

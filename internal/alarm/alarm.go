@@ -46,6 +46,15 @@ func (a *Alarm) Stop() {
 	c.end(context.Canceled)
 }
 
+// Expire makes the current call, if there is one, time out now. Any goroutine may call it.
+func (a *Alarm) Expire() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.call != nil {
+		a.call.end(context.DeadlineExceeded)
+	}
+}
+
 // Close stops the timer. No call may follow.
 func (a *Alarm) Close() {
 	a.mu.Lock()

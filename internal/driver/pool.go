@@ -15,6 +15,7 @@ const idleTimeout = time.Second
 // never queue: if all workers are busy, a new one starts, so a hung store delays no other job.
 type Pool struct {
 	mu     sync.Mutex
+	all    map[*worker]struct{}
 	idle   []*worker   // used in LIFO order, so that surplus workers time out
 	timer  *time.Timer // ends idle workers; nil until one has been idle
 	timing bool        // the timer is running
@@ -32,8 +33,13 @@ func (p *Pool) run(j job) {
 	p.mu.Lock()
 	last := len(p.idle) - 1
 	if last < 0 {
+		w := &worker{next: make(chan job, 1)}
+		if p.all == nil {
+			p.all = map[*worker]struct{}{}
+		}
+		p.all[w] = struct{}{}
 		p.mu.Unlock()
-		go p.work(&worker{next: make(chan job, 1)}, j) // ends after a second without work, or after Close once its last call returns
+		go p.work(w, j) // ends after a second without work, or after Close once its last call returns
 		return
 	}
 	w := p.idle[last]
@@ -43,13 +49,20 @@ func (p *Pool) run(j job) {
 }
 
 func (p *Pool) work(w *worker, j job) {
-	defer w.limit.Close()
+	defer p.remove(w)
 	for more := true; more; j, more = <-w.next {
 		j.run(&w.limit)
 		if !p.becameIdle(w) {
 			return
 		}
 	}
+}
+
+func (p *Pool) remove(w *worker) {
+	w.limit.Close()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.all, w)
 }
 
 // becameIdle adds a worker to the idle list. It reports false when the pool is closed.
@@ -84,6 +97,15 @@ func (p *Pool) endIdle() {
 	p.idle = slices.Delete(p.idle, 0, n)
 	if p.timing = len(p.idle) > 0; p.timing {
 		p.timer.Reset(p.idle[0].since.Add(idleTimeout).Sub(now))
+	}
+}
+
+// ExpireCalls makes the calls in flight time out now.
+func (p *Pool) ExpireCalls() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for w := range p.all {
+		w.limit.Expire()
 	}
 }
 
