@@ -116,7 +116,7 @@ var (
 	excuseDelayedStage = permit("delayed request of an abandoned change", "docs/operations.md",
 		"A delayed request can make an abandoned change appear to be in progress; abandon it again.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
-		"If you add such a store again within one TTL, those votes can block the key until they expire.")
+		"If you add such a store again within one TTL, those votes can block the key until they expire, and keep a later lease from moving.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",
 		"ErrMismatch if a store is configured for different members, strategy or MaxTTL")
 	excuseResumeAfterMove = permit("Resume after joined", "docs/operations.md",

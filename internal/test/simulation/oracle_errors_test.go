@@ -156,7 +156,7 @@ func (op *operation) explainLost() *excuse {
 	case k.maxHold && s.now() >= op.begin+earliest(maxHold):
 		return excuseMaxHold
 	}
-	return s.explainOutage(op.client.process, op.window(), excuseNoRenewal)
+	return cmp.Or(s.explainOutage(op.client.process, op.window(), excuseNoRenewal), s.explainLeftoverVotes(op.window()))
 }
 
 func (op *operation) explainNotRemembered(err error) *excuse {
@@ -236,13 +236,19 @@ func (op *operation) explainHeld() (e *excuse) {
 			e = excuseStrayVotes
 		case s.timeline.disturbed(s.withStrayVotes(window)) && slices.Contains([]feature{workSlots, workElect, workOnce, workAll}, k.workload):
 			e = excuseStrayVotes // of its own earlier acquisitions, which are separate owners
-		case s.timeline.readded(window.since(2 * s.longestMaxTTL())):
+		case s.explainLeftoverVotes(window) != nil:
 			e = excuseRemovedStore
 		case s.history.anyCall(window.since(queueEntryLimit), func(o *call) bool { return competes(o) && s.mayRemainQueued(o) }):
 			e = excuseCrashedWaiter
 		}
 	})
 	return e
+}
+
+// explainLeftoverVotes returns an excuse if a store may have had votes in window that date from
+// before its removal.
+func (s *simulation) explainLeftoverVotes(window span) *excuse {
+	return excuseRemovedStore.when(s.timeline.readded(window.since(2 * s.longestMaxTTL())))
 }
 
 // mayRemainQueued reports whether a fault may have kept a call from leaving the wait queues. It
@@ -292,6 +298,8 @@ func (op *operation) explainMissingVotes(h *holding) *excuse {
 		return excuseYoungLease
 	case failed != 0 && s.timeline.blocksQuorum(missed|s.rejections.stores(h, quorum.KindRepair, op.window()), past):
 		return excuseOccupiedStore
+	case s.rejections.stores(h, quorum.KindRepair, past) != 0:
+		return s.explainLeftoverVotes(past)
 	}
 	return nil
 }

@@ -78,6 +78,8 @@ func (s *simulation) explainFailedRenewals(h *holding, reason quorum.LossReason)
 		return excuseTooFewVotes
 	case missed != 0 && !couldRenew(missed|s.rejections.stores(h, quorum.KindRepair, past)):
 		return excuseOccupiedStore
+	case s.rejections.stores(h, quorum.KindRepair, past) != 0:
+		return s.explainLeftoverVotes(past)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (s *simulation) checkExclusion(h *holding) {
 		if h.validity() <= 0 {
 			return
 		}
-		s.history.held = slices.DeleteFunc(s.history.held, func(o *holding) bool { return s.claimOf(o) == "" })
+		s.history.held = slices.DeleteFunc(s.history.held, func(o *holding) bool { return s.claimOf(o) == "" && !o.running })
 		for _, o := range s.history.held {
 			claim := s.claimOf(o)
 			switch {

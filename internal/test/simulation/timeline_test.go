@@ -158,14 +158,24 @@ func (t *timeline) changing(s span) bool {
 	return t.anySet(s, func(storeSet) bool { sets++; return sets > 1 })
 }
 
-// readded reports whether a store was added to a set in s after it had been removed in s.
+// readded reports whether a store was added to a set in s after clients had used it in s.
 func (t *timeline) readded(s span) bool {
-	var last, removed storeMask
-	return t.anySet(s, func(set storeSet) bool {
-		found := set.stores&removed != 0
-		last, removed = set.stores, removed|last&^set.stores
-		return found
-	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i, next := range t.periods {
+		var removed, kept storeMask
+		for _, p := range t.periods[:i] {
+			if p.to > next.from {
+				kept |= p.set.stores
+			} else if p.overlaps(s) {
+				removed |= p.set.stores
+			}
+		}
+		if next.overlaps(s) && next.set.stores&removed&^kept != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // lowestMaxTTL returns the longest TTL that all sets in s allow.
