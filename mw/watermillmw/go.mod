@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/quorumlock/quorum v0.0.0-20261226115934-77cafb84af81
+	github.com/quorumlock/quorum v0.0.0-20261226144305-212a477c6c88
 )
 
 require (
