@@ -27,6 +27,7 @@ func Rotating(t *testing.T, o quorum.Opener, dsn string) (s quorum.Store, rotate
 			t.Fatalf("%s is not accepted as a rotation of %s", to, dsn)
 		}
 		source.Rotate(to)
+		dsn = to
 	}
 }
 

@@ -2,7 +2,7 @@
 //
 // An opener calls [Register] and reads [Source.DSN] whenever it authenticates. A caller that wants to
 // rotate credentials passes a [Registry] in the context of quorum.Open, so that rotation needs no
-// public API and works through openers that wrap others.
+// public API and works through openers that wrap others, unless they rewrite the DSN.
 package credentials
 
 import (
@@ -54,12 +54,19 @@ func Register(ctx context.Context, u *url.URL, fields Fields) *Source {
 // DSN returns the current DSN, in the form that an opener receives. The caller must not modify it.
 func (s *Source) DSN() *url.URL { return s.current.Load() }
 
-// Rotates reports whether two DSNs, as a user writes them, differ in nothing but credentials. It is
-// false for a nil Source.
+// Rotates reports whether from is the store's current DSN, and to differs from it in nothing but
+// credentials. Both have the form that a user writes. Rotates is false for a nil Source, and if a
+// wrapping opener has rewritten the DSN: a rotation would undo that, and could select other data.
 func (s *Source) Rotates(from, to string) bool {
 	a, errA := dsn.Parse(from)
 	b, errB := dsn.Parse(to)
-	return s != nil && errA == nil && errB == nil && s.withoutCredentials(a) == s.withoutCredentials(b)
+	return s != nil && errA == nil && errB == nil &&
+		s.forOpener(a).String() == s.DSN().String() && s.withoutCredentials(a) == s.withoutCredentials(b)
+}
+
+// forOpener converts a DSN from the form that a user writes to the one that an opener receives.
+func (s *Source) forOpener(u *url.URL) *url.URL {
+	return dsn.NewTarget(u, func(*url.URL) string { return s.DSN().Query().Get("name") }).URL
 }
 
 func (s *Source) withoutCredentials(u *url.URL) string {
@@ -86,6 +93,6 @@ func (s *Source) withoutCredentials(u *url.URL) string {
 // Rotate makes the store use the credentials of a DSN that [Source.Rotates] has accepted.
 func (s *Source) Rotate(to string) {
 	if u, err := dsn.Parse(to); err == nil {
-		s.current.Store(dsn.NewTarget(u, func(*url.URL) string { return s.DSN().Query().Get("name") }).URL)
+		s.current.Store(s.forOpener(u))
 	}
 }

@@ -9,6 +9,10 @@ import (
 
 func TestOnlyCredentialsRotate(t *testing.T) {
 	const from = "db://app:old@host:1/data?prefix=p&cert=a"
+	opened, err := url.Parse("db://app:old@host:1/data?cert=a&name=db&prefix=p")
+	if err != nil {
+		t.Fatal(err)
+	}
 	password := credentials.Fields{Parameters: []string{"cert"}}
 	user := credentials.Fields{Parameters: []string{"cert"}, User: true}
 	login := credentials.Fields{Parameters: []string{"cert"}, User: true, KeepLogin: true}
@@ -34,7 +38,7 @@ func TestOnlyCredentialsRotate(t *testing.T) {
 		{user, from + "&unknown=1", false},
 		{user, "not a DSN", false},
 	} {
-		if got := credentials.Register(t.Context(), &url.URL{}, row.fields).Rotates(from, row.to); got != row.want {
+		if got := credentials.Register(t.Context(), opened, row.fields).Rotates(from, row.to); got != row.want {
 			t.Errorf("%+v: Rotates(%s) = %v, want %v", row.fields, row.to, got, row.want)
 		}
 	}

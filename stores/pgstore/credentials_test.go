@@ -3,6 +3,8 @@
 package pgstore_test
 
 import (
+	"context"
+	"net/url"
 	"os"
 	"testing"
 
@@ -51,5 +53,28 @@ func TestOtherUserIsNotARotation(t *testing.T) {
 		if got := sources["a"].Rotates(dsn, to); got != want {
 			t.Errorf("Rotates(%s) = %v, want %v", to, got, want)
 		}
+	}
+}
+
+// New connections take all their settings from a rotated DSN, which would lack the wrapper's changes.
+func TestDSNThatAnOpenerRewritesIsNotRotated(t *testing.T) {
+	wrapper := pgstore.Opener()
+	wrapper.Open = func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		rewritten := *dsn
+		rewritten.Path += "_staging"
+		rewritten.RawQuery += "&sslmode=verify-full"
+		return pgstore.Opener().Open(ctx, &rewritten)
+	}
+	const from, to = "postgres://app:old@db/locks?name=a", "postgres://app:new@db/locks?name=a"
+	ctx, sources := credentials.Collect(t.Context())
+	set, err := quorum.Open(ctx, []string{from}, wrapper)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+	if source := sources["a"]; source.Rotates(from, to) {
+		before := source.DSN()
+		source.Rotate(to)
+		t.Errorf("a rotation replaced %s with %s", before, source.DSN())
 	}
 }
