@@ -21,7 +21,8 @@ func reloadConfig(file, name string) (*rest.Config, error) {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("the kubeconfig is not a regular file")
 	}
-	return loadConfig(file, name)
+	config, _, err := loadConfig(file, name)
+	return config, err
 }
 
 // reloadingTransport reads the client configuration again after a request that new credentials might

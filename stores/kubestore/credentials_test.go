@@ -1,8 +1,13 @@
 package kubestore_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -40,4 +45,38 @@ func TestReplacedCredentialsApplyToRunningStore(t *testing.T) {
 	})
 	write(file, strings.Replace(read(file), "revoked", node.Admin, 1))
 	acceptance.AwaitRenewal(t, s, r)
+}
+
+// An access proxy serves several clusters at one URL, and selects one by the client's credentials.
+func TestRunningStoreIgnoresSwitchOfCurrentContext(t *testing.T) {
+	t.Parallel()
+	var token atomic.Value
+	token.Store("east-old")
+	proxy := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		token.Store(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer proxy.Close()
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	write := func(current, eastToken string) {
+		text := fmt.Sprintf(`
+current-context: %s
+clusters: [{name: proxy, cluster: {server: %q, insecure-skip-tls-verify: true}}]
+contexts: [{name: east, context: {cluster: proxy, user: east}}, {name: west, context: {cluster: proxy, user: west}}]
+users: [{name: east, user: {token: %s}}, {name: west, user: {token: west}}]
+`, current, proxy.URL, eastToken)
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("east", "east-old")
+	s := open(t, file)
+	write("west", "east-new")
+	acceptance.Await(t, "the store to read the kubeconfig again", func() bool {
+		_, _ = s.Extend(t.Context(), voteRequest("k", acceptance.Owner()))
+		return token.Load() != "east-old"
+	})
+	if got := token.Load(); got != "east-new" {
+		t.Errorf("the store sent the token %q, want the new token of its original context", got)
+	}
 }

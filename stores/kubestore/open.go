@@ -1,6 +1,7 @@
 package kubestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,8 +60,8 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	if query.Has("prefix") {
 		options = append(options, Prefix(query.Get("prefix")))
 	}
-	file, name := query.Get("kubeconfig"), query.Get("context")
-	config, err := loadConfig(file, name)
+	file := query.Get("kubeconfig")
+	config, name, err := loadConfig(file, query.Get("context"))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
@@ -76,20 +77,26 @@ func open(_ context.Context, dsn *url.URL) (quorum.Store, error) {
 	return s, nil
 }
 
-// loadConfig loads the client configuration.
-func loadConfig(file, name string) (*rest.Config, error) {
+// loadConfig loads the client configuration, and returns the name of the context that it used. A
+// reload must use that context: another may lead to another cluster, even at the same URL.
+func loadConfig(file, name string) (config *rest.Config, used string, err error) {
 	if file == "" {
 		if name != "" {
-			return nil, errors.New("the context parameter requires the kubeconfig parameter")
+			return nil, "", errors.New("the context parameter requires the kubeconfig parameter")
 		}
-		config, err := rest.InClusterConfig()
+		config, err = rest.InClusterConfig()
 		if errors.Is(err, rest.ErrNotInCluster) {
-			return nil, errors.New("this process is not running in a cluster; set the kubeconfig parameter to the path of a kubeconfig file")
+			err = errors.New("this process is not running in a cluster; set the kubeconfig parameter to the path of a kubeconfig file")
 		}
-		return config, err
+		return config, "", err
 	}
 	rules := &clientcmd.ClientConfigLoadingRules{ExplicitPath: file}
-	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: name}).ClientConfig()
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: name})
+	if config, err = loader.ClientConfig(); err != nil {
+		return nil, "", err
+	}
+	raw, err := loader.RawConfig() // the loader reads the file only once
+	return config, cmp.Or(name, raw.CurrentContext), err
 }
 
 // newClient returns a client for Leases only. The full clientset would link all Kubernetes API
