@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -63,17 +64,23 @@ func passwordFor(user, password string) string {
 // primaryAddr is the address that go-redis gives the client for the primary of a Sentinel deployment.
 const primaryAddr = "FailoverClient"
 
-// authenticateSentinel is the OnConnect hook of a Sentinel deployment. go-redis has no credentials
-// provider for the Sentinels, and calls this hook for the primary as well.
-func (l login) authenticateSentinel(ctx context.Context, conn *redis.Conn) error {
-	query := l.source.DSN().Query()
-	switch user, password := query.Get("sentinel_username"), query.Get("sentinel_password"); {
-	case user+password == "" || strings.Contains(conn.String(), "<"+primaryAddr+" "):
-		return nil
-	case user == "":
-		return conn.Auth(ctx, password).Err()
-	default:
-		return conn.AuthACL(ctx, user, passwordFor(user, password)).Err()
+// sentinelHook returns the OnConnect hook of a Sentinel deployment. go-redis has no credentials
+// provider for the Sentinels, and calls this hook for the primary as well. The hook also sets the
+// client name, which go-redis would send before the authentication.
+func (l login) sentinelHook(clientName string) func(context.Context, *redis.Conn) error {
+	return func(ctx context.Context, conn *redis.Conn) error {
+		query := l.source.DSN().Query()
+		user, password := query.Get("sentinel_username"), query.Get("sentinel_password")
+		if user+password != "" && !strings.Contains(conn.String(), "<"+primaryAddr+" ") {
+			// A Sentinel that does not require a password yet rejects AUTH without a user.
+			if err := conn.AuthACL(ctx, cmp.Or(user, "default"), passwordFor(user, password)).Err(); err != nil {
+				return err
+			}
+		}
+		if clientName == "" {
+			return nil
+		}
+		return conn.ClientSetName(ctx, clientName).Err()
 	}
 }
 

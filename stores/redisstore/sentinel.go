@@ -62,7 +62,7 @@ func newSentinelClient(dsn *url.URL, login login) (redis.UniversalClient, error)
 	if err != nil {
 		return nil, err
 	}
-	o.MasterName, o.OnConnect = master, login.authenticateSentinel
+	o.MasterName, o.OnConnect, o.ClientName = master, login.sentinelHook(o.ClientName), ""
 	o.CredentialsProviderContext = login.get
 	if o.TLSConfig != nil {
 		o.TLSConfig.ServerName = "" // verify each server against its own address

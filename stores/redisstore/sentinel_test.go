@@ -69,6 +69,24 @@ func TestSentinelDSNWithAuthenticationAndTLS(t *testing.T) {
 	}
 }
 
+// Clients receive a password before the Sentinels require it, so that none of them is locked out.
+func TestSentinelPasswordWorksBeforeAndAfterItIsRequired(t *testing.T) {
+	t.Parallel()
+	primary := testserver.Redis(t)
+	sentinel := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
+	dsn := "redis+sentinel://" + sentinel.Addr + "/main?sentinel_password=staple&client_name=billing"
+	if _, err := fromDSN(t, dsn).Inspect(t.Context(), request("k", owner())); err != nil {
+		t.Errorf("before the password is required: %v", err)
+	}
+	mustDo(t, client(t, sentinel.Addr), "acl", "setuser", "default", ">staple")
+	if _, err := fromDSN(t, dsn+"2").Inspect(t.Context(), request("k", owner())); err != nil {
+		t.Fatalf("after the password is required: %v", err)
+	}
+	if clients := client(t, primary.Addr).ClientList(t.Context()).Val(); !contains(clients, "name=billing2") {
+		t.Errorf("no connection to the primary has the client name: %s", clients)
+	}
+}
+
 func TestUnresponsiveSentinelIsSkipped(t *testing.T) {
 	t.Parallel()
 	sentinel := testserver.Redis(t, testserver.Sentinel("main", testserver.Redis(t), 1, time.Minute))
