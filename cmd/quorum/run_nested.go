@@ -48,7 +48,7 @@ func (e *deadlockError) Error() string {
 // heldEntries returns the entries of heldVariable for the locks of this process.
 func (s *session) heldEntries(held lock, mode string) (entries []string) {
 	for _, key := range keysOf(held) {
-		entries = append(entries, s.heldEntry(key, mode))
+		entries = append(entries, s.modeEntries(key, mode)...)
 		if slot, ok := held.(*quorum.Slot); ok {
 			key = slotLockKey(key, slot.Number())
 		}
@@ -60,10 +60,20 @@ func (s *session) heldEntries(held lock, mode string) (entries []string) {
 func slotLockKey(key string, number int) string { return key + "#" + strconv.Itoa(number) }
 
 // heldEntry returns a lock's entry in heldVariable. The same key in different stores is a
-// different lock.
+// different lock, but other credentials lead to the same one.
 func (s *session) heldEntry(key, mode string) string {
+	return formatHeldEntry(s.set.live().Identities(), key, mode)
+}
+
+// modeEntries returns the entries that show that key is held in the given mode: the one that earlier
+// releases write and read, which covers the credentials, and that of heldEntry if it differs.
+func (s *session) modeEntries(key, mode string) []string {
+	return slices.Compact([]string{formatHeldEntry(s.set.DSNs, key, mode), s.heldEntry(key, mode)})
+}
+
+func formatHeldEntry(dsns []string, key, mode string) string {
 	stores := fnv.New64a()
-	for _, dsn := range slices.Sorted(slices.Values(s.set.DSNs)) {
+	for _, dsn := range slices.Sorted(slices.Values(dsns)) {
 		fmt.Fprintln(stores, dsn)
 	}
 	return fmt.Sprintf("%s:%x:%s", mode, stores.Sum64(), url.QueryEscape(key))
@@ -71,7 +81,8 @@ func (s *session) heldEntry(key, mode string) string {
 
 // nestedIn reports whether an enclosing quorum run has acquired key in the given mode.
 func (s *session) nestedIn(key, mode string) bool {
-	return slices.Contains(strings.Fields(os.Getenv(heldVariable)), s.heldEntry(key, mode))
+	held := strings.Fields(os.Getenv(heldVariable))
+	return slices.ContainsFunc(s.modeEntries(key, mode), func(entry string) bool { return slices.Contains(held, entry) })
 }
 
 // stillEnclosed reports whether a store shows that an enclosing quorum run holds key. A background

@@ -3,13 +3,17 @@
 package main
 
 import (
+	"fmt"
+	"hash/fnv"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
@@ -37,6 +41,32 @@ func TestRunPicksUpRotatedCredentials(t *testing.T) {
 	before := vote()
 	eventually(t, time.Minute, "a renewal", func() bool { now := vote(); return now != before && now != "" })
 	holder.stillHolds()
+}
+
+func TestNestedRunRecognizesItsLockAfterRotation(t *testing.T) {
+	t.Parallel()
+	node := testserver.Redis(t, testserver.RedisConfig("user blue on >old-secret ~* &* +@all", "user green on >new-secret ~* &* +@all"))
+	old, rotated := "redis://blue:old-secret@"+node.Addr, "redis://green:new-secret@"+node.Addr
+	nested := func(inner string) *running {
+		file := filepath.Join(t.TempDir(), "stores")
+		putLines(t, file, inner)
+		return run(t, old, "run", "key", "--", binary, "run", "--stores-file", file, "--wait", "0", "key", "--", "true")
+	}
+	run(t, old, "init", "--yes").expect(0)
+	nested(rotated).expect(exit.Held).mentions("held by an enclosing quorum run")
+
+	run(t, rotated+"/1", "init", "--yes").expect(0)
+	nested(rotated + "/1").expect(0) // another database has other locks
+
+	// Earlier releases write and look for a hash of the complete DSNs.
+	hash := fnv.New64a()
+	fmt.Fprintln(hash, old)
+	released := fmt.Sprintf("exclusive:%x:key", hash.Sum64())
+	if held := run(t, old, "run", "key", "--", "printenv", heldVariable).expect(0).stdout.String(); !slices.Contains(strings.Fields(held), released) {
+		t.Errorf("%s = %s, want it to contain %s", heldVariable, held, released)
+	}
+	run(t, old, "run", "other", "--", "env", heldVariable+"="+released, binary, "run", "key", "--", "true").
+		expect(exit.Held).mentions("held by an enclosing quorum run")
 }
 
 func TestDoctorReportsDisagreementAboutVoteAfterRestart(t *testing.T) {

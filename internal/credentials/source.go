@@ -69,6 +69,14 @@ func (s *Source) forOpener(u *url.URL) *url.URL {
 	return dsn.NewTarget(u, func(*url.URL) string { return s.DSN().Query().Get("name") }).URL
 }
 
+// Identity returns a form of a DSN that no rotation changes. A nil Source returns text unchanged.
+func (s *Source) Identity(text string) string {
+	if u, err := dsn.Parse(text); s != nil && err == nil {
+		return s.withoutCredentials(u)
+	}
+	return text
+}
+
 func (s *Source) withoutCredentials(u *url.URL) string {
 	user := u.User.Username()
 	password, _ := u.User.Password()

@@ -46,6 +46,15 @@ func (s *Set) Rotated(dsns []string) []string {
 	return result
 }
 
+// Identities returns the DSNs of s in a form that no rotation changes.
+func (s *Set) Identities() []string {
+	result := make([]string, len(s.Stores))
+	for i, dsn := range s.Stores {
+		result[i] = s.source(i).Identity(dsn)
+	}
+	return result
+}
+
 // difference is like [Spec.difference], but ignores credentials that can be rotated.
 func (s *Set) difference(edited *Spec) string {
 	return edited.difference(&Spec{s.Rotated(edited.Stores), s.Strategy, s.MaxTTL})
