@@ -110,7 +110,7 @@ func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 	}
 	var without *quorum.Status
 	for i, tried := range with.Stores {
-		if _, timedOut := errors.AsType[timeoutError](tried.Err); dsns[i] == s.Stores[i] || responded(tried) || timedOut {
+		if dsns[i] == s.Stores[i] || responded(tried) || errors.As(tried.Err, new(timeoutError)) {
 			continue
 		}
 		if without == nil {
