@@ -234,6 +234,13 @@ func useLongTTL(t *testing.T) {
 // quorum run while it waits for --min-hold or for a hung store.
 func killHolderAtCleanup(t *testing.T, set, key string) {
 	t.Helper()
+	holder := holderOf(t, set, key)
+	t.Cleanup(func() { _ = holder.Kill() })
+}
+
+// holderOf returns the process that holds key.
+func holderOf(t *testing.T, set, key string) *os.Process {
+	t.Helper()
 	status := run(t, set, "status", key)
 	found := regexp.MustCompile(` pid (\d+)`).FindStringSubmatch(status.stdout.String())
 	if found == nil {
@@ -244,7 +251,7 @@ func killHolderAtCleanup(t *testing.T, set, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = holder.Kill() })
+	return holder
 }
 
 // awaitFree waits until key is free. With useLongTTL, this proves that the lock was released.

@@ -75,7 +75,7 @@ func ConnectToParent() (*Holder, error) {
 // lock's label.
 func (h *Holder) Run(environment []string, s *Supervisor, signals <-chan os.Signal) (code int, lost error) {
 	_, _ = syscall.Setsid() // detach from terminal signals
-	descendants := orphansOf(environment)
+	environment, descendants := markOrphans(environment)
 	h.command.Store(&descendants)
 	start := toParent{Environment: environment, Before: time.Now().Add(s.Lease.Remaining() - s.Margin), Timing: &Timing{s.Margin, s.Grace}}
 	if err := h.out.Encode(start); err != nil {

@@ -3,6 +3,7 @@
 package job
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"slices"
@@ -64,24 +65,39 @@ func (t tree) running() bool {
 }
 
 // orphans identifies the child's descendants by their environment variables, even after their
-// parents have exited. This works only on Linux and only for processes of the same user.
-type orphans []string
+// parents have exited. This works only on Linux and only for processes of the same user. Either
+// field is sufficient, because a nested quorum run replaces lock, and a script may unset QUORUM_HELD.
+type orphans struct {
+	lock   []string // the key, token and expiry time, whose combination is unique to the child
+	marker string   // a random entry in QUORUM_HELD, which a nested quorum run passes on
+}
 
-// orphansOf identifies the descendants of a child started with environment. The combination of
-// key, token and expiry time is unique to that child.
-func orphansOf(environment []string) orphans {
-	return slices.DeleteFunc(slices.Clone(environment), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		return name != "QUORUM_KEY" && name != "QUORUM_TOKEN" && name != "QUORUM_VALID_UNTIL"
-	})
+// markOrphans returns the environment with which to start a child, and the child's descendants.
+func markOrphans(environment []string) (marked []string, o orphans) {
+	o.marker = " run:" + rand.Text()
+	for _, v := range environment {
+		switch name, _, _ := strings.Cut(v, "="); name {
+		case "QUORUM_KEY", "QUORUM_TOKEN", "QUORUM_VALID_UNTIL":
+			o.lock = append(o.lock, v)
+		case "QUORUM_HELD":
+			v += o.marker
+		}
+		marked = append(marked, v)
+	}
+	return marked, o
 }
 
 func (o orphans) list() []process {
 	return slices.DeleteFunc(processTable(), func(p process) bool {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid))
-		variables := strings.Split(string(text), "\x00")
-		return err != nil || slices.ContainsFunc(o, func(v string) bool { return !slices.Contains(variables, v) })
+		return err != nil || !o.matches(strings.Split(string(text), "\x00"))
 	})
+}
+
+func (o orphans) matches(environment []string) bool {
+	marked := func(v string) bool { return strings.HasPrefix(v, "QUORUM_HELD=") && strings.Contains(v, o.marker) }
+	missing := func(v string) bool { return !slices.Contains(environment, v) }
+	return slices.ContainsFunc(environment, marked) || !slices.ContainsFunc(o.lock, missing)
 }
 
 func (o orphans) signal(sig syscall.Signal) {
