@@ -68,7 +68,7 @@ func (q *Quorum) repeatFailedCalls(now clock.Instant) {
 }
 
 // restoreCallLimit stops waiting for calls beyond CallLimit once the lease no longer depends on
-// them. A hung store then delays the next round or a release no longer than it usually would.
+// them. A hung store then delays the next round no longer than it usually would.
 func (q *Quorum) restoreCallLimit(now clock.Instant) {
 	if q.failedRounds == 0 {
 		return
@@ -78,6 +78,20 @@ func (q *Quorum) restoreCallLimit(now clock.Instant) {
 		if m := &q.members[i]; q.awaitsLongCall(m) {
 			m.call.limit = m.call.sent.Add(q.cfg.CallLimit)
 			m.timedOut = now >= m.call.limit
+		}
+	}
+}
+
+// awaitLongCalls keeps the timeout of a long call from failing the release that waits for it (I2).
+// The store may have recovered since the call was sent, so the release gets an attempt of its own.
+func (q *Quorum) awaitLongCalls() {
+	if q.failedRounds == 0 {
+		return
+	}
+	q.failedRounds = 0
+	for i := range q.members {
+		if m := &q.members[i]; q.awaitsLongCall(m) {
+			m.call.limit = m.call.limit.Add(q.cfg.CallLimit)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func downUntil(d time.Duration) storeBehavior {
 func newRenewals(ttl time.Duration, stores ...storeBehavior) *renewals {
 	cfg := config(len(stores), 0)
 	cfg.Request.TTL, cfg.Within, cfg.CallLimit, cfg.DriftPPM, cfg.DriftFixed = ttl, ttl, time.Second, 0, 0
-	r := &renewals{Lease: core.NewLease(core.LeaseConfig{Config: cfg, RenewEvery: ttl / 3, BackoffMin: 1, BackoffMax: 1})}
+	r := &renewals{Lease: core.NewLease(core.LeaseConfig{Config: cfg, RenewEvery: ttl / 3, BackoffMin: time.Microsecond, BackoffMax: time.Microsecond})}
 	r.stores = slices.Repeat([]storeBehavior{takes(0)}, len(stores))
 	r.Start(0)
 	r.runUntil(time.Second)
@@ -58,7 +58,7 @@ func (r *renewals) runUntil(end time.Duration) {
 		for _, c := range r.Calls() {
 			took, outcome := r.stores[c.Store](r.now)
 			if took > c.Req.Limit {
-				took, outcome = c.Req.Limit, core.Unknown
+				took, outcome = c.Req.Limit+1, core.Unknown // the machine's timer fires first
 			}
 			if c.Store == 0 && c.Req.Verb == core.Extend {
 				r.limits = append(r.limits, c.Req.Limit.Round(ms))
@@ -130,12 +130,27 @@ func TestLongRenewalDoesNotWaitForHungMinority(t *testing.T) {
 	}
 }
 
-func TestReleaseDoesNotWaitForLongRenewal(t *testing.T) {
-	r := newRenewals(15*time.Second, takes(hung))
+func TestReleaseDoesNotWaitForLongRenewalOfHungMinority(t *testing.T) {
+	r := newRenewals(15*time.Second, takes(hung), downUntil(8100*ms), takes(0))
 	r.runUntil(8100 * ms)
 	r.Release(r.now)
 	r.runUntil(9100 * ms)
-	if !slices.Contains(r.Notices(), core.Notice{Kind: core.NoticeReleased}) {
-		t.Error("the release was not reported as failed within CallLimit")
+	if !slices.Contains(r.Notices(), core.Notice{Kind: core.NoticeReleased, OK: true}) {
+		t.Error("the release did not succeed within CallLimit")
+	}
+}
+
+func TestReleaseSucceedsIfStoreRecoversDuringLongRenewal(t *testing.T) {
+	r := newRenewals(15*time.Second, func(sent clock.Instant) (time.Duration, core.Outcome) {
+		if sent < at(7500*ms) {
+			return hung, core.Unknown
+		}
+		return 0, core.Granted
+	})
+	r.runUntil(7500 * ms)
+	r.Release(r.now)
+	r.runUntil(12 * time.Second)
+	if notices := r.Notices(); !slices.Contains(notices, core.Notice{Kind: core.NoticeReleased, OK: true}) {
+		t.Errorf("the release did not succeed: %+v", notices)
 	}
 }
