@@ -430,6 +430,16 @@ func (c *SetChange) plan(now clock.Instant) {
 		c.survey(now)
 		return
 	}
+	if !c.mayOpen && !c.oldServed() && early&c.cfg.OldStores != 0 {
+		// Data loss may hide that the change was complete. The early stores keep that evidence until
+		// the other old stores have committed.
+		pending := c.cfg.OldStores & (c.serving(c.serves(ChangeJoined)) | c.between(ChangeNone, ChangeNone))
+		if pending != 0 {
+			c.updateStage(now)
+			c.update(now, pending, committed(c.cfg.Joint))
+			return
+		}
+	}
 	c.updateStage(now)
 	if c.cfg.Work && c.oldServed() && !c.prepareAdded(now) {
 		return
