@@ -440,10 +440,10 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 	return e
 }
 
-// failureReason returns why an acquisition's attempts failed. A waiter that made no attempt uses
-// the outcome of the local waiter ahead of it.
+// failureReason returns why an acquisition's attempts failed. A waiter that made no attempt, or
+// none since it was parked, uses the outcome of the local waiter ahead of it.
 func (l *Lease) failureReason(n core.Notice) core.Failure {
-	if n.Failure == core.FailureNone {
+	if n.Failure == core.FailureNone || n.Failure == core.FailureHeld && n.End != core.EndDecided && l.settings.queues() {
 		if why, _ := l.backend().waiters.LastOutcome((*leaseWaiter)(l)); why == core.FailureHeld || why == core.FailureNoQuorum {
 			return why
 		}

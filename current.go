@@ -31,7 +31,7 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 			found = c.Refresh(ctx)
 		}
 		switch moved := l.moves.Load() != moves; {
-		case rejected && !moved && l.isClosed():
+		case !moved && l.isClosed() && (rejected || hasRejection(err)):
 			return withReasons(err, func(e *OpError) { e.reasons = []error{ErrClosed} })
 		case !moved && !following:
 			return err
@@ -55,6 +55,12 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 
 // errStageUnknown explains a rejection that is an outage and not a configuration error.
 var errStageUnknown = errors.New("too few stores agree on the stage of the membership change; check the connections to the old and the new stores")
+
+// hasRejection reports whether any store rejected the set, even if err reports an outage.
+func hasRejection(err error) bool {
+	var e *OpError
+	return errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch)
+}
 
 // dropRejection removes the reasons that come from stores at another stage. Until the stage has been
 // read, they show neither a configuration error nor an outage.
