@@ -395,6 +395,7 @@ func TestJobsDoNotRunAgainDuringAChange(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
+					t.Cleanup(func() { _ = l.Close(context.Background()) })
 					ran += runJobs(t, l, 3)
 				}
 				if err := <-done; err != nil || ran > 0 || b.lossReported() || distant.lossReported() {

@@ -76,9 +76,16 @@ func (s *simulation) loseData(stores storeMask) {
 		s.beginRecovery(id)
 		s.stores[id].Restart(keep)
 	}
-	// For a follower, a change lasts until it has noticed the end.
+	s.checkStageKept()
+}
+
+// checkStageKept records if data loss may have erased the stage of a change. For a client, a change
+// lasts from its configuration until the client has noticed the end.
+func (s *simulation) checkStageKept() {
+	var configured bool
+	s.deployment.locked(func() { configured = s.deployment.change != nil && s.deployment.change.rollingOut })
 	recent := s.instant().since(noticeLimit)
-	if s.timeline.changing(recent) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering|behind), recent) {
+	if (configured || s.timeline.changing(recent)) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering|behind), recent) {
 		s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
 	}
 }
@@ -88,6 +95,7 @@ func (s *simulation) beginRecovery(store int) {
 }
 
 func (s *simulation) endRecovery(store int) {
+	s.initialized.Or(uint32(only(store)))
 	s.timeline.end(s.now(), func(f *fault) bool { return f.effect == recovering && f.stores == only(store) })
 }
 
@@ -102,8 +110,11 @@ func (s *simulation) stageChanged(p *process, store int) {
 	if p.onStage != nil {
 		p.onStage()
 	}
+	// An earlier fault can also have made an added store miss its initialization.
+	missed := s.timeline.affected(p, s.instant(), unreachable) |
+		s.timeline.affected(p, s.from(0), unreachable|paused)&^s.initial.stores&^storeMask(s.initialized.Load())
 	for _, set := range s.deployment.sets() {
-		for _, id := range (s.timeline.affected(p, s.instant(), unreachable) & set.stores).ids() {
+		for _, id := range (missed & set.stores).ids() {
 			s.timeline.add(fault{span: span{s.now(), never}, stores: only(id), effect: behind})
 		}
 	}

@@ -63,7 +63,8 @@ func (s *simulation) conclude(ctx context.Context, r *random, c *change, everySt
 func (s *simulation) performChange(ctx context.Context, r *random, c *change, later []plannedChange) {
 	s.tracef("CHANGE %v to %v, abandon %v", c.from, c.to, c.abandon)
 	var clients []*client
-	s.deployment.locked(func() { s.deployment.change, clients = c, slices.Clone(s.deployment.clients) })
+	s.deployment.locked(func() { s.deployment.change, c.rollingOut, clients = c, true, slices.Clone(s.deployment.clients) })
+	s.checkStageKept()
 	var punctual, everyone sync.WaitGroup
 	completes := !c.abandon
 	for _, client := range clients {
@@ -84,6 +85,7 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 	punctual.Wait()
 
 	s.timeline.beginUsing(c.to, s.now())
+	s.deployment.locked(func() { c.rollingOut = false })
 	s.advance(ctx, r, c)
 	if c.abandon {
 		if r.oneIn(2) {

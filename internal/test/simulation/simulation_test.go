@@ -33,7 +33,8 @@ type simulation struct {
 	faultRandom  *random
 	nextStage    atomic.Pointer[chan struct{}] // closed at the next stage transition
 	processCount atomic.Int32
-	stranded     atomic.Bool // see strand
+	initialized  atomic.Uint32 // a storeMask of the stores that have completed a recovery
+	stranded     atomic.Bool   // see strand
 	background   sync.WaitGroup
 
 	mu       sync.Mutex // guards the results
