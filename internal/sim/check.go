@@ -189,7 +189,14 @@ func (l *Lease) checkRequest(now clock.Instant, call *core.Call) {
 	case (r.Verb == core.Extend && !l.m.Quorum().Promoting() || r.Kind == core.Convert) && stage == core.StageHeld && l.extended != now:
 		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, w.now
 		l.rounds++
+	case r.Verb == core.Acquire && r.Kind == core.Repair && stage == core.StageHeld && l.inUndecidedRound():
+		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, w.now // a round may consist of repairs alone
 	}
+}
+
+func (l *Lease) inUndecidedRound() bool {
+	active, won := l.m.Quorum().RoundState()
+	return active && !won
 }
 
 // isUnsolicited reports whether a lost lease sends an unsolicited request. It is still allowed to

@@ -123,6 +123,13 @@ func TestTokensIncreaseWithUnlimitedDataLoss(t *testing.T) {
 	}
 }
 
+// In this seed, the only store reports a lost vote after its round has failed.
+func TestRoundOfRepairsAloneRenewsALease(t *testing.T) {
+	if r := runWithLosses(91644331601023, 0); len(r.Violations) > 0 {
+		t.Error(r.Violations[0])
+	}
+}
+
 func TestCoarseHighWaterMarkRaiseViolatesTokenOrder(t *testing.T) {
 	for seed := range uint64(60) {
 		if len(runWithLosses(seed, WholeSteps).Violations) > 0 {
