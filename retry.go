@@ -48,8 +48,9 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 		defer cancel()
 	}
 	var interruption error
+	var last *backend
 	for {
-		interruption = l.onCurrentSet(limited, func(b *backend) error { return a.runOn(ctx, b) })
+		interruption = l.onCurrentSet(limited, func(b *backend) error { last = b; return a.runOn(ctx, b) })
 		if !errors.Is(interruption, errStageUnknown) || a.settings.wait == 0 || s.failOnOutage {
 			break
 		}
@@ -57,6 +58,9 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 			interruption = withEndCause(interruption, limited.Err())
 			break
 		}
+	}
+	if interruption != nil && limited.Err() != nil && ctx.Err() == nil && l.backend() != last {
+		interruption = a.runOn(ctx, l.backend()) // Wait elapsed during a move, which is no outage, so make a final attempt
 	}
 	if interruption != nil && limited.Err() != nil && ctx.Err() == nil { // Wait elapsed while the stage was being read
 		interruption = withReasons(interruption, func(e *OpError) { e.reasons = []error{ErrNoQuorum, errStageUnknown, limited.Err()} })
