@@ -60,22 +60,25 @@ func TestDocumentedCronJobRunsOnce(t *testing.T) {
 	}
 }
 
-const operationsPage = "docs/operations.md"
+// procedurePages are the pages whose shell blocks build on each other, in that order.
+var procedurePages = []string{"docs/operations.md", "docs/membership.md"}
 
 // ssh is a fake ssh client that forwards the remote command to the test.
 const ssh = `#!/usr/bin/env bash
 exec 3<>"/dev/tcp/%s" && echo "$*" >&3 && read -r answer <&3 && [ "$answer" = ok ]
 `
 
-// The procedures of the operations page run in sequence on the same real servers. A lock must be
+// The procedures for operators run in sequence on the same real servers. A lock must be
 // available after each of them.
 func TestDocumentedOperationsSucceed(t *testing.T) {
 	testserver.Integration(t)
 	nodes := map[string]*testserver.RedisNode{}
 	var script strings.Builder
-	for _, b := range pages(t) {
-		if b.file == operationsPage && b.language == "sh" {
-			fmt.Fprintf(&script, "echo '%v'\n%s\nquorum run --wait 1m check -- true\n", b, b.code)
+	for _, page := range procedurePages {
+		for _, b := range pages(t) {
+			if b.file == page && b.language == "sh" {
+				fmt.Fprintf(&script, "echo '%v'\n%s\nquorum run --wait 1m check -- true\n", b, b.code)
+			}
 		}
 	}
 	text := script.String()

@@ -22,7 +22,7 @@ func TestDocumentedShellBlocksRun(t *testing.T) {
 	bin := buildCommand(t)
 	ran := 0
 	for _, b := range pages(t) {
-		if b.language != "sh" || b.file == operationsPage || b.file == tutorialPage {
+		if b.language != "sh" || slices.Contains(procedurePages, b.file) || b.file == tutorialPage {
 			continue
 		}
 		if b.skip != "" {

@@ -99,35 +99,35 @@ var (
 		"values can be lost if a store loses its data while too few other stores are available to restore them")
 
 	// Outcomes of membership changes.
-	excuseUnconfigured = permit("client without the new set", "docs/operations.md",
+	excuseUnconfigured = permit("client without the new set", "docs/membership.md",
 		"A client that is configured with only the old set loses its leases when the change reaches joined. Its later acquisitions fail with ErrMismatch.")
-	excuseStoreMissedChange = permit("store missed a change", "docs/operations.md",
+	excuseStoreMissedChange = permit("store missed a change", "docs/membership.md",
 		"A store that has missed a stage counts as unavailable until it is up to date.")
-	excuseStageLost = permit("lost stage", "docs/operations.md",
+	excuseStageLost = permit("lost stage", "docs/membership.md",
 		"If the stores that keep their data and are up to date are too few to form a quorum during a change, the stage may be lost. "+
 			"Until you run the command again, clients can then lose their leases, and their calls can wait or fail with ErrMismatch or ErrNoQuorum.")
-	excuseBetweenStages = permit("recovery between two stages", "docs/operations.md",
+	excuseBetweenStages = permit("recovery between two stages", "docs/membership.md",
 		"While a store is recovering from data loss, operations can fail with ErrNoQuorum in the moment when only some of the other stores have entered a stage.")
-	excuseInterruptedRaise = permit("interrupted raise", "docs/operations.md",
+	excuseInterruptedRaise = permit("interrupted raise", "docs/membership.md",
 		"If the command is paused or loses its connection while it raises a store's fencing tokens, "+
 			"that store does not serve lock values until they have been restored, although it has lost no data.")
-	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/operations.md",
+	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/membership.md",
 		"The command cannot restore the stage if the old servers are gone, or if an outdated client has used the empty stores first.")
-	excuseDelayedStage = permit("delayed request of an abandoned change", "docs/operations.md",
+	excuseDelayedStage = permit("delayed request of an abandoned change", "docs/membership.md",
 		"A delayed request can make an abandoned change appear to be in progress; abandon it again.")
-	excuseRemovedStore = permit("votes in a removed store", "docs/operations.md",
+	excuseRemovedStore = permit("votes in a removed store", "docs/membership.md",
 		"If you add such a store again within one TTL, those votes can block the key until they expire, and keep a later lease from moving.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",
 		"ErrMismatch if a store is configured for different members, strategy or MaxTTL")
-	excuseResumeAfterMove = permit("Resume after joined", "docs/operations.md",
+	excuseResumeAfterMove = permit("Resume after joined", "docs/membership.md",
 		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
-	excuseAbandonTooLate = permit("late abandonment", "docs/operations.md",
+	excuseAbandonTooLate = permit("late abandonment", "docs/membership.md",
 		"You can abandon a change until it begins to enter opened.")
-	excuseChangeRepeated = permit("command must be repeated", "docs/operations.md",
+	excuseChangeRepeated = permit("command must be repeated", "docs/membership.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
-	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/operations.md",
+	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/membership.md",
 		"To advance to the next stage, the command must reach a quorum of both the old and the new set.")
-	excuseStoreLeftBehind = permit("store left behind", "docs/operations.md",
+	excuseStoreLeftBehind = permit("store left behind", "docs/membership.md",
 		"The command reports any unreachable stores, which are brought up to date when they return.")
 	excuseUnknownStage = permit("edit at an unknown stage", "docs/configuration.md",
 		"If your edit to the file is not safe at that stage, Reload returns an error and changes nothing.")
