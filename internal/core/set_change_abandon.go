@@ -15,8 +15,8 @@ import (
 // a store serves the new set and no quorum serves the old one, the change cannot be abandoned. The
 // same holds if the stores that have not committed to the change are too few for an old quorum.
 //
-// Data loss can erase a commit. If the new set cannot be seen, every old store must therefore
-// respond, and none may have committed.
+// Data loss can erase a commit or the opening. If the opening may be hidden, every old store must
+// therefore respond, and none may have committed.
 //
 // The old set is restored before the joint one is withdrawn, so that clients always have a set to
 // use, even if the abandon is interrupted.
@@ -44,7 +44,7 @@ func (c *SetChange) abandon(now clock.Instant) {
 		c.finish(true)
 	case anyCommitted && !c.cfg.Old.Met(r.old|joined|c.silent):
 		c.finish(true)
-	case !restored && c.cfg.New.Met(c.silent) && (anyCommitted || c.silent&c.cfg.OldStores != 0),
+	case !restored && c.mayHideOpening(r.empty) && (anyCommitted || c.silent&c.cfg.OldStores != 0),
 		anyCommitted && !c.cfg.Old.Met(r.old|joined):
 		c.pause(now, changePause)
 	case !restored && joined != 0:
@@ -66,6 +66,20 @@ func (c *SetChange) abandon(now clock.Instant) {
 		// The new set was never opened, so the empty stores were not erased after a completed change.
 		c.update(now, empty, old)
 	}
+}
+
+// mayHideOpening reports whether a quorum may have served the new set although no store shows that.
+// A store that has lost its data is empty, or looks like any other once a joint client has used it,
+// so any one store may have forgotten the opening. That is harmless if the old set has no quorum
+// without that store, because its quarantine outlasts the votes that it lost.
+func (c *SetChange) mayHideOpening(empty Set) bool {
+	hides := func(lost Set) bool { return c.cfg.New.Met(c.silent|lost) && c.cfg.Old.Met(c.Responsive()&^(lost&c.cfg.NewStores)) }
+	for i := range c.cfg.Old.N() {
+		if hides(Set(0).With(i)) {
+			return true
+		}
+	}
+	return c.cfg.New.Met(c.silent) || hides(empty)
 }
 
 // servedWithOld reports whether some store serves one of the given sets together with the old set,

@@ -156,20 +156,7 @@ func TestRepeatedChangeDoesNotMakeACompletedChangeAbandonable(t *testing.T) {
 					b.memory[i].Restart(false)
 				}
 				_, _ = r.attempt(quorum.ChangeDone, 2*time.Second) // interrupted
-				if _, err := r.attempt(quorum.ChangeOld, 2*time.Second); err != nil {
-					return
-				}
-				t.Error("a completed change was abandoned")
-				other := must(t, b.lockerFor(r.old), "k", quorum.Wait(time.Second))
-				if holder.Err() == nil {
-					t.Errorf("two holders; the first is valid for %v", holder.Remaining())
-				}
-				if other.Token() <= holder.Token() {
-					t.Errorf("token %d after %d", other.Token(), holder.Token())
-				}
-				if value, err := other.Value(t.Context()); err == nil && value != "written after the change" {
-					t.Errorf("value = %q", value)
-				}
+				r.checkNotAbandonable(t, holder)
 			})
 		})
 	}
