@@ -65,7 +65,7 @@ func hasRejection(err error) bool {
 // dropRejection removes the reasons that come from stores at another stage. Until the stage has been
 // read, they show neither a configuration error nor an outage.
 func dropRejection(e *OpError) {
-	if errors.Is(e, ErrMismatch) || hasOutcome(e.Votes, OutcomeMismatch) {
+	if errors.Is(e, ErrMismatch) || hasRejection(e) {
 		e.reasons = slices.DeleteFunc(e.reasons, func(reason error) bool { return reason == ErrMismatch || reason == ErrNoQuorum })
 	}
 }

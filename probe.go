@@ -26,7 +26,7 @@ const (
 )
 
 // probeResult is the result of probing one store. It is zero if the store accepts writes, or if it
-// is unused, quarantined or serves another set, which are reported by other means.
+// is unused, quarantined or configured for another set, which are reported by other means.
 type probeResult struct {
 	failed  error // why the store does not count as available
 	skipped error // why this client cannot use probeKey, which says nothing about other keys or clients

@@ -60,7 +60,7 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 		}
 	}
 	if interruption != nil && limited.Err() != nil && ctx.Err() == nil && l.backend() != last {
-		interruption = a.runOn(ctx, l.backend()) // Wait elapsed during a move, which is no outage, so make a final attempt
+		interruption = a.runOn(ctx, l.backend()) // a move is not an outage, so a Wait that elapsed during it gets a final attempt
 	}
 	if interruption != nil && limited.Err() != nil && ctx.Err() == nil { // Wait elapsed while the stage was being read
 		interruption = withReasons(interruption, func(e *OpError) { e.reasons = []error{ErrNoQuorum, errStageUnknown, limited.Err()} })
