@@ -287,7 +287,7 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 			l.machine.Park(now)
 		}
 		for _, o := range impatient {
-			l.afterUnlock(o.Admit)
+			l.afterUnlock(func() { o.Admit(0) })
 		}
 	}
 	l.listen(false)
@@ -483,10 +483,10 @@ func (w *leaseWaiter) Pace() waiters.Pace {
 	return waiters.Pace{TTL: s.ttl, CallLimit: s.callLimit, BackoffMin: s.backoffMin, BackoffMax: s.backoffMax}
 }
 
-func (w *leaseWaiter) Admit() {
+func (w *leaseWaiter) Admit(delay time.Duration) {
 	w.d.Do(func(now clock.Instant) {
 		(*Lease)(w).prepareToQuery()
-		w.machine.Admit(now)
+		w.machine.Admit(now, delay)
 	})
 }
 

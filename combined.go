@@ -70,7 +70,7 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 	described := make([]topology.Member, n)
 	for i, m := range members {
 		async, _ := m.(Async)
-		c.async, described[i] = append(c.async, async), topology.Member{Name: m.Name(), Domain: m.Limits().Domain}
+		c.async, described[i] = append(c.async, async), topology.Member{Name: m.Name(), Domain: m.Limits().Domain, Cost: m.Limits().Cost}
 		if inner, ok := As[*CombinedStore](m); ok {
 			c.leaves, described[i].Set = append(c.leaves, inner.leaves...), inner.shape
 		} else {
@@ -178,6 +178,7 @@ func (c *CombinedStore) Limits() Limits {
 		l.MinTTL = max(l.MinTTL, of.MinTTL)
 		l.Grain = max(l.Grain, of.Grain)
 		l.Observe = max(l.Observe, of.Observe)
+		l.Cost = max(l.Cost, of.Cost)
 		l.Reach = min(l.Reach, of.Reach)
 		l.Shares = l.Shares && of.Shares
 		l.Doubles = l.Doubles || of.Doubles

@@ -81,6 +81,12 @@ func (q *Quorum) ask(now clock.Instant) {
 		}
 	case !q.turnsOnly:
 		q.askMore(now, v.usable)
+	default:
+		for i := range q.members {
+			if q.members[i].lastAttempt == 0 && !q.spare(i) {
+				q.AskOne(now, i) // a store that gave a turn is slow
+			}
+		}
 	}
 }
 
@@ -283,7 +289,8 @@ func (q *Quorum) win(now clock.Instant) {
 		// Stores that this attempt did not reach get a Repair, which consumes no token. The Repair
 		// also replaces an Acquire that is waiting to be sent.
 		missed := m.lastAttempt < q.attempt || q.turnsOnly && m.vote == notAsked
-		if missed && (q.arbitrated() || q.unhealthy.Has(i)) && m.want == wantNothing && !q.probeDue.Has(i) {
+		optional := q.arbitrated() || q.unhealthy.Has(i) || q.turnsOnly && m.lastAttempt == 0
+		if missed && optional && m.want == wantNothing && !q.probeDue.Has(i) {
 			q.fillDue = true
 			continue
 		}

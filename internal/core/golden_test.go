@@ -180,7 +180,7 @@ func (sr *runner) command(words []string) error {
 	case "park":
 		l.Park(sr.now)
 	case "admit":
-		l.Admit(sr.now)
+		l.Admit(sr.now, 0)
 	case "close":
 		l.Close(sr.now)
 	case "cancel":

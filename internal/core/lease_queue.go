@@ -140,7 +140,7 @@ func (l *Lease) onQueueWake(now clock.Instant, i int, k Wake) {
 		}
 	case WakeStarted, WakeEnded:
 		// A turn notification may have been missed while there was no watch.
-		if l.stage == StageWaiting && !l.queue.ready.Has(i) {
+		if l.stage == StageWaiting && !l.queue.ready.Has(i) && !l.q.spare(i) {
 			l.queue.places[i].pollAt = now
 		}
 	}
@@ -188,7 +188,7 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	}
 	l.checkLoneTurn(now)
 	for i := range w.places {
-		if now >= w.places[i].pollAt {
+		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && !l.q.spare(i) {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)
 		}

@@ -70,14 +70,14 @@ func (l *Lease) StartParked(now clock.Instant) {
 	}
 }
 
-// Admit unparks the lease, which queries the stores immediately. It has no effect on a lease that
+// Admit unparks the lease, which queries the stores after delay. It has no effect on a lease that
 // is not parked or is waiting in the stores' queues.
-func (l *Lease) Admit(now clock.Instant) {
+func (l *Lease) Admit(now clock.Instant, delay time.Duration) {
 	if l.stage != StageWaiting {
 		return
 	}
 	if l.startClocks(now); l.retryAt == Never && !l.inQueue() {
-		l.retryAt = now
+		l.retryAt = now.Add(delay)
 	}
 	l.settle(now)
 }

@@ -12,7 +12,7 @@ import (
 // because nobody would admit it again.
 func TestAdmittedWaiterDoesNotPark(t *testing.T) {
 	l := core.NewLease(core.LeaseConfig{Config: config(1, 0), Wait: -1, BackoffMin: 10 * time.Millisecond, BackoffMax: time.Second})
-	l.Admit(0)
+	l.Admit(0, 0)
 	call := l.Calls()[0]
 	l.Answer(0, 0, call.Seq, core.Answer{Outcome: core.Contended, Clean: true})
 	if l.Stage() != core.StageWaiting {
@@ -27,7 +27,7 @@ func TestAdmittedWaiterDoesNotPark(t *testing.T) {
 	if parked.Wake(at(time.Second)); len(parked.Calls()) != 0 {
 		t.Error("a parked lease sent a request")
 	}
-	if parked.Admit(at(time.Second)); len(parked.Calls()) != 1 {
+	if parked.Admit(at(time.Second), 0); len(parked.Calls()) != 1 {
 		t.Error("an admitted lease sent no request")
 	}
 }

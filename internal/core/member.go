@@ -159,7 +159,7 @@ func (m *member) next(asking bool) clock.Instant {
 	if awaited && !m.givenUp {
 		at = m.giveUpAt
 	}
-	if !m.slow && (awaited || m.busy && m.releaseDue) {
+	if !m.slow && (awaited || m.busy && (m.releaseDue || m.call.verb == Acquire)) {
 		at = min(at, m.hedgeAt)
 	}
 	if m.busy && !m.timedOut {
@@ -179,7 +179,7 @@ func (m *member) tick(now clock.Instant) {
 	if m.vote == pending && now >= m.giveUpAt {
 		m.givenUp = true
 	}
-	if now >= m.hedgeAt && (m.vote == pending || m.busy && m.releaseDue) {
+	if now >= m.hedgeAt && (m.vote == pending || m.busy && (m.releaseDue || m.call.verb == Acquire)) {
 		m.slow = true
 	}
 	if m.busy && now >= m.call.limit {

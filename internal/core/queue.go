@@ -128,11 +128,28 @@ func (q *Quorum) Yield(now clock.Instant) {
 		if m.vote == granted || m.vote == pending || m.vote == unclear {
 			m.queued = false
 		}
-		if !m.queued {
+		if !m.queued && !q.spare(i) {
 			m.want = wantQueue
 			q.flush(now, i)
 		}
 	}
+}
+
+// spare reports whether a waiter stays out of store i's queue. It queues only in the quorum that
+// all clients query first, as long as those stores work. Every other quorum overlaps that one, so
+// a free lock always yields at least one turn, after which checkLoneTurn joins the other queues.
+func (q *Quorum) spare(i int) bool {
+	var first Set
+	for n := 0; !q.cfg.Rule.Met(first); n++ {
+		j := q.identity.Ranking.At(n)
+		m := &q.members[j]
+		works := m.outcome == NotAsked || m.outcome == Granted || m.outcome == Contended || m.outcome == Ready
+		if !works || m.distant || m.busy && m.slow || q.unhealthy.Has(j) {
+			return false
+		}
+		first = first.With(j)
+	}
+	return q.cfg.Request.Order == QuorumAtOnce && !first.Has(i) && q.members[i].lastAttempt == 0
 }
 
 // StandBack sets a new ticket for subsequent requests, which moves the lease to the back of the queue.

@@ -48,9 +48,9 @@ func (s *Set) Describe() string {
 	return s.strategy + "(" + strings.Join(parts, " ") + ")"
 }
 
-// Ranking returns the order in which members are queried for a key, sorted by a hash of the key
-// and the member name. The order is the same on all clients, however they list the stores, and
-// varies by key to spread the load.
+// Ranking returns the order in which members are queried for a key, sorted by cost and then by a
+// hash of the key and the member name. The order is the same on all clients, however they list the
+// stores, and varies by key to spread the load over stores of the same cost.
 func (s *Set) Ranking(key string) core.Ranking {
 	var weight [core.MaxMembers]uint64
 	var buf [core.MaxMembers]int // avoids a heap allocation
@@ -59,7 +59,8 @@ func (s *Set) Ranking(key string) core.Ranking {
 		weight[i], order[i] = Rank(key, m.Name), i
 	}
 	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(weight[a], weight[b]), strings.Compare(s.Members[a].Name, s.Members[b].Name))
+		x, y := &s.Members[a], &s.Members[b]
+		return cmp.Or(cmp.Compare(x.Cost, y.Cost), cmp.Compare(weight[a], weight[b]), strings.Compare(x.Name, y.Name))
 	})
 	return core.RankingOf(order...)
 }

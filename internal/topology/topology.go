@@ -18,6 +18,7 @@ type Member struct {
 	Name   string
 	Domain string // the failure domain; may be empty
 	Set    *Set   // nil for a store
+	Cost   int    // see Ranking
 }
 
 // Leaf is a store and its position in the set that directly contains it.

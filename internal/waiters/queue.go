@@ -16,8 +16,9 @@ type Waiter interface {
 	Shared() bool       // it waits as a reader
 	FailOnOutage() bool // it does not wait through an outage
 	Pace() Pace
-	// Admit allows the waiter to query the stores. It may be called before Enqueue returns.
-	Admit()
+	// Admit allows the waiter to query the stores after a delay, or when it is notified of a
+	// change. It may be called before Enqueue returns.
+	Admit(delay time.Duration)
 	// Notify passes on a store's notification about the key.
 	Notify(store int, w core.Wake)
 }
@@ -176,10 +177,18 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	}
 	r.drop(w.Key(), k)
 	r.mu.Unlock()
+	var delay time.Duration
+	if won && !w.Shared() {
+		delay = localWait
+	}
 	for _, o := range next {
-		o.Admit()
+		o.Admit(delay)
 	}
 }
+
+// localWait is how long a waiter waits for a release by this process before it joins the stores'
+// queues. Joining would more than double the requests for a lock that is held briefly.
+const localWait = 20 * time.Millisecond
 
 // Refused records a failed attempt by the queued waiter w, and the lock's holder. first reports
 // whether w is the head of the queue and should keep trying. During an outage, impatient lists the

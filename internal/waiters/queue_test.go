@@ -20,12 +20,12 @@ type waiter struct {
 	onNotify          func()
 }
 
-func (w *waiter) Key() string        { return "k" }
-func (w *waiter) Digest() string     { return w.name }
-func (w *waiter) Shared() bool       { return w.shared }
-func (w *waiter) FailOnOutage() bool { return w.impatient }
-func (w *waiter) Pace() waiters.Pace { return waiters.Pace{TTL: w.ttl} }
-func (w *waiter) Admit()             { w.admitted = true; w.admissions++ }
+func (w *waiter) Key() string         { return "k" }
+func (w *waiter) Digest() string      { return w.name }
+func (w *waiter) Shared() bool        { return w.shared }
+func (w *waiter) FailOnOutage() bool  { return w.impatient }
+func (w *waiter) Pace() waiters.Pace  { return waiters.Pace{TTL: w.ttl} }
+func (w *waiter) Admit(time.Duration) { w.admitted = true; w.admissions++ }
 func (w *waiter) Notify(_ int, k core.Wake) {
 	if k.Kind == core.WakeChanged {
 		w.changes++

@@ -109,6 +109,7 @@ func New(name string, client *api.Client, options ...Option) (*Store, error) {
 		Queues:  true,
 		Watches: true,
 		Forgets: true, // if its data is erased or a snapshot is restored
+		Cost:    3,
 	}
 	for _, option := range options {
 		if option == nil {

@@ -67,6 +67,7 @@ var limits = quorum.Limits{
 	Watches: true,
 	Queues:  true,
 	Forgets: true, // after a wipe or a restore; a restart loses nothing
+	Cost:    2,
 }
 
 // New returns a store that uses client. All processes must use the same name for the same cluster.

@@ -89,6 +89,7 @@ func New(name string, client rest.Interface, namespace string, options ...Option
 		Watches: true,
 		Forgets: true, // if its etcd is erased or a backup is restored
 		Observe: MinTTL,
+		Cost:    4,
 	}
 	for _, option := range options {
 		if option == nil {

@@ -124,6 +124,7 @@ func newStore(name string, db database, watches, resends bool, options []Option)
 		Queues:  watches || s.direct != nil, // without a watch, a waiter would have to poll for its turn
 		Forgets: true,                       // in a failover
 		Doubles: resends,
+		Cost:    1,
 	}
 	return s, nil
 }

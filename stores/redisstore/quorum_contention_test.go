@@ -5,6 +5,7 @@ package redisstore_test
 import (
 	"context"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -124,8 +125,15 @@ func TestKilledWaitersDoNotBlockQueue(t *testing.T) {
 		for range 3 {
 			dead.DSNs = append(dead.DSNs, testserver.Redis(t).Addr)
 		}
-		node := client(t, dead.DSNs[0])
-		dead.Queued = func() int { return int(node.ZCard(t.Context(), "{quorum}:queue:job").Val()) }
+		nodes := []*redis.Client{client(t, dead.DSNs[0]), client(t, dead.DSNs[1]), client(t, dead.DSNs[2])}
+		dead.Queued = func() int { // the median, because waiters queue in only two of the stores
+			var lengths []int64
+			for _, node := range nodes {
+				lengths = append(lengths, node.ZCard(t.Context(), "{quorum}:queue:job").Val())
+			}
+			slices.Sort(lengths)
+			return int(lengths[1])
+		}
 	}
 	dead.Run(t)
 }
@@ -169,12 +177,13 @@ func TestOneQueueEntryPerProcess(t *testing.T) {
 		acceptance.Poll(t, time.Minute, "the workers to make progress", func() bool { return entered() > 0 || t.Failed() })
 		lease := acceptance.Acquire(t, l, "job") // the others wait meanwhile
 		acceptance.Poll(t, time.Minute, "one queue entry per process", func() bool {
+			complete := 0
 			for _, node := range nodes {
-				if node.ZCard(t.Context(), "{quorum}:queue:job").Val() != int64(soak.Processes) {
-					return false
+				if node.ZCard(t.Context(), "{quorum}:queue:job").Val() == int64(soak.Processes) {
+					complete++
 				}
 			}
-			return true
+			return complete >= 2
 		})
 		for i, node := range nodes {
 			list, err := node.ClientList(t.Context()).Result()

@@ -166,7 +166,7 @@ func TestProcessHasOneQueueEntry(t *testing.T) {
 		}
 		synctest.Wait()
 		time.Sleep(100 * time.Millisecond)
-		for i := range b.memory {
+		for _, i := range b.queryOrder("k")[:2] {
 			if n := b.queued(i, "k"); n != 1 {
 				t.Errorf("%d queue entries in store %d for one process", n, i)
 			}
