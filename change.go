@@ -57,8 +57,8 @@ type ChangeStore struct {
 //	Change(ctx, from, to, ChangeDone)
 //
 // ChangeOld abandons the change, which is possible until it begins to open the new set. It needs a
-// quorum of the old set, and also works if two conflicting changes were started. If a quorum of the
-// new set has failed at ChangeJoined, it needs all old stores. No other Change may run at the same
+// quorum of the old set, and also works if two conflicting changes were started. If the new set has
+// no store to spare at ChangeJoined, it needs all old stores. No other Change may run at the same
 // time, and calls that repeat an abandoned change must not overlap. ChangeNone only queries the
 // current stage.
 //

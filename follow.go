@@ -42,9 +42,9 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		previous := from.change.Load()
 		if previous != nil {
 			last = readUntilSettled(ctx, func() core.Location { return previous.Refresh(ctx) })
-			if p, at, begun := previous.successor(ctx, to, last); begun {
+			if p, at, end := previous.successor(ctx, to, last); p != nil {
 				previous.Close()
-				previous.MoveTo(ctx, core.PositionNew, uint64(previous.route.Load().joint.fingerprint))
+				previous.MoveTo(ctx, end, uint64(previous.route.Load().joint.fingerprint))
 				if from.follow(ctx, p, at, from.moves.Load()) {
 					return p.lockerAt(ctx, at)
 				}
@@ -157,19 +157,31 @@ func (p *changePlan) lockerAt(ctx context.Context, at core.Location) (*Locker, e
 	return between, err
 }
 
-// successor reports whether a change from c's new set to that of to has begun. That proves that c is
-// over, although the Locker has missed its end and the stores no longer show it. last is c's latest
-// reading.
-func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Location) (p *changePlan, at core.Location, begun bool) {
-	if last.Status == core.StatusServed || c.to.isClosed() {
-		return nil, at, false
+// successor returns a change to the set of to that has begun after c. That proves that c is over,
+// although the Locker has missed its end and the stores no longer show it. end is where c has ended:
+// at its new set, or at its old one if it was abandoned. last is c's latest reading. If there is no
+// such change, the plan is nil.
+func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Location) (next *changePlan, at core.Location, end core.Position) {
+	r := c.route.Load()
+	if last.Status == core.StatusServed || to.home.fingerprint == r.new.fingerprint {
+		return nil, at, end
 	}
-	p, err := planChange(c.locker, to, c.route.Load().new, to.home)
-	if err != nil {
-		return nil, at, false
+	for _, side := range []struct {
+		core.Position
+		owner *Locker
+	}{{core.PositionNew, c.to}, {core.PositionOld, c.from}} {
+		p, err := planChange(c.locker, to, r.at(side.Position), to.home)
+		if err != nil || side.owner.isClosed() {
+			continue
+		}
+		// If the two sides differ only in MaxTTL, the legacy fingerprint of one change can equal the
+		// fingerprint of the other, which then takes precedence.
+		found := p.read(ctx)
+		if found.Status == core.StatusServed && found.Position != core.PositionOld && (next == nil || next.joint.legacy && !p.joint.legacy) {
+			next, at, end = p, found, side.Position
+		}
 	}
-	at = p.read(ctx)
-	return p, at, at.Status == core.StatusServed && at.Position != core.PositionOld
+	return next, at, end
 }
 
 // continuesAs reports whether c, which may be nil, is the change p and need not be replaced. last is

@@ -22,6 +22,7 @@ type followedChange struct {
 	route    atomic.Pointer[route]
 	used     atomic.Bool // the Locker has had a lease, so an operator needs its marker
 	marker   Owner
+	earlier  []Fingerprint // the sets of the previous change, on which other clients may still hold leases
 }
 
 // follow makes l follow the change p, starting at the location at. It reports false and has no
@@ -49,6 +50,11 @@ func (l *Locker) follow(ctx context.Context, p *changePlan, at core.Location, mo
 		at.Position = position
 	}
 	c := &followedChange{locker: l, from: p.from, to: p.to}
+	if previous := l.change.Load(); previous != nil {
+		for _, b := range previous.route.Load().backends() {
+			c.earlier = append(c.earlier, b.fingerprint)
+		}
+	}
 	_, _ = rand.Read(c.marker.ID[:]) // it never returns an error
 	c.Follower = membership.NewFollower(c, r.joint.changeStores(), at, min(r.joint.ttlLimit()/4, time.Second))
 	r.position.Store(uint32(position))

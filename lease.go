@@ -440,8 +440,8 @@ func (l *Lease) Mode() Mode {
 // context is canceled. If ctx is canceled, an unfinished promotion is rolled back. Promote waits
 // for any renewal in progress.
 //
-// If another reader arrives during the promotion, l loses the votes that were already upgraded, and
-// ends with a [*LostError] if the rest are not a quorum.
+// If another reader arrives during the promotion, or a membership change interrupts it, l loses the
+// votes that were already upgraded, and ends with a [*LostError] if the rest are not a quorum.
 func (l *Lease) Promote(ctx context.Context) (*Lease, error) {
 	if l.isZero() {
 		return nil, l.opError("promote", errNoLease)

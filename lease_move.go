@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorum/clock"
@@ -131,5 +132,5 @@ func (l *Locker) backendToResume(current *backend, set Fingerprint) (*backend, b
 	case r.joint.fingerprint, r.new.fingerprint:
 		return current, true
 	}
-	return current, false
+	return current, slices.Contains(c.earlier, set)
 }

@@ -190,6 +190,29 @@ func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	})
 }
 
+func TestLeaseOfTheJointSetIsResumedByAClientThatKnowsTheNextChange(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, otherStores}
+		ahead := r.client()
+		r.advance(0, quorum.ChangeJoined)
+		joint, err := quorum.Between(b.lockerFor(r.old), b.lockerFor(r.new))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer joint.Close(t.Context())
+		r.advance(0, quorum.ChangeOpened)
+		rollout{b, otherStores, thirdStores}.follow(ahead)
+		data, err := must(t, joint, "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ahead.Resume(t.Context(), data); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestAddedStoresVoteBeforeClientsNeedThem(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}

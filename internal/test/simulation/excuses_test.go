@@ -56,8 +56,9 @@ var (
 		"ErrHeld means that another owner holds the lock.")
 	excuseSlotCount = permit("different slot count", "docs/primitives.md",
 		"While any client holds or waits for a slot, a client that uses a different n receives ErrMismatch, and the other clients continue.")
-	excuseReaderInPromotion = permit("reader during a promotion", "lease.go",
-		"If another reader arrives during the promotion, l loses the votes that were already upgraded, and ends with a LostError if the rest are not a quorum.")
+	excuseFailedPromotion = permit("interrupted promotion", "lease.go",
+		"If another reader arrives during the promotion, or a membership change interrupts it, "+
+			"l loses the votes that were already upgraded, and ends with a LostError if the rest are not a quorum.")
 	excuseStoresDisagree = permit("no agreement on a leader", "elect.go",
 		"ErrNoQuorum if too few stores responded or they disagree, as during a handover")
 	excuseOvertaken = permit("overtaken write", "docs/primitives.md",
@@ -123,6 +124,8 @@ var (
 		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
 	excuseAbandonTooLate = permit("late abandonment", "docs/membership.md",
 		"You can abandon a change until it begins to enter opened.")
+	excuseAbandonNeedsAll = permit("abandon without all old stores", "docs/membership.md",
+		"If the unreachable stores and any one other store could form a quorum of the new set, every old store must therefore respond.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/membership.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
 	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/membership.md",

@@ -80,11 +80,14 @@ func (s *simulation) loseData(stores storeMask) {
 }
 
 // checkStageKept records if data loss may have erased the stage of a change. For a client, a change
-// lasts from its configuration until the client has noticed the end.
+// lasts from its configuration until the client has noticed the end and its requests have arrived.
 func (s *simulation) checkStageKept() {
 	var configured bool
 	s.deployment.locked(func() { configured = s.deployment.change != nil && s.deployment.change.rollingOut })
 	recent := s.instant().since(noticeLimit)
+	if s.timeline.delayedRequests(s.instant().since(lateLimit)) {
+		recent = recent.since(lateLimit)
+	}
 	if (configured || s.timeline.changing(recent)) && s.timeline.blocksQuorum(s.timeline.affected(nil, s.instant(), recovering|behind), recent) {
 		s.timeline.add(fault{span: span{s.now(), never}, stores: allStores, effect: stageLost})
 	}

@@ -31,6 +31,9 @@ type holding struct {
 // validity returns for how long the lease is still valid in true time, even if its process is paused.
 func (h *holding) validity() time.Duration { return h.Remaining() - h.client.clock.lag() }
 
+// keptByMinHold reports whether the votes may remain at a time even if the lease has been released.
+func (h *holding) keptByMinHold(at time.Duration) bool { return h.call.minHold && at < h.since+minHold }
+
 func (h *holding) begin(name string) *operation {
 	op := h.call.begin(name)
 	op.client, op.ttl = h.client, 0

@@ -134,7 +134,7 @@ func (l *link) Limits() quorum.Limits {
 
 func (l *link) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
 	grant, err := send(ctx, l, "Acquire", &r, func(ctx context.Context) (quorum.Grant, error) { return l.store.Acquire(ctx, r) })
-	if refused, ok := err.(*quorum.RefusedError); ok && refused.Outcome == quorum.OutcomeContended && r.Kind != quorum.KindNew {
+	if refused, ok := err.(*quorum.RefusedError); ok && isRejection(r.Kind, refused.Outcome) {
 		s := l.process.sim
 		s.rejections.add(rejection{at: s.now(), process: l.process, store: l.id, key: r.Key, kind: r.Kind})
 	}

@@ -156,7 +156,10 @@ func (op *operation) explainLost() *excuse {
 	case k.maxHold && s.now() >= op.begin+earliest(maxHold):
 		return excuseMaxHold
 	}
-	return cmp.Or(s.explainOutage(op.client.process, op.window(), excuseNoRenewal), s.explainLeftoverVotes(op.window()))
+	p, window := op.client.process, op.window()
+	failed := s.timeline.affected(p, window, unavailable)
+	return cmp.Or(s.explainOutage(p, window, excuseNoRenewal), s.explainLeftoverVotes(window),
+		excuseYoungNestedLease.when(s.timeline.blocksQuorum(failed|s.timeline.nestedMembers(failed, window), window)))
 }
 
 func (op *operation) explainNotRemembered(err error) *excuse {
@@ -234,7 +237,8 @@ func (op *operation) explainHeld() (e *excuse) {
 			e = excuseMinHold
 		case s.history.anyCall(s.withStrayVotes(window), competes):
 			e = excuseStrayVotes
-		case s.timeline.disturbed(s.withStrayVotes(window)) && slices.Contains([]feature{workSlots, workElect, workOnce, workAll}, k.workload):
+		case s.timeline.disturbed(s.withStrayVotes(window)) &&
+			(s.timeline.changing(window) || slices.Contains([]feature{workSlots, workElect, workOnce, workAll}, k.workload)):
 			e = excuseStrayVotes // of its own earlier acquisitions, which are separate owners
 		case s.explainLeftoverVotes(window) != nil:
 			e = excuseRemovedStore
@@ -388,7 +392,8 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 	report *quorum.ChangeReport, err error) {
 	window := s.from(begin).since(p.lateLimit)
 	e := cmp.Or(excuseChangeNeedsQuorum.when(s.timeline.lackedQuorum(p, window)),
-		excuseChangeRepeated.when(s.timeline.affected(p, window, recovering) != 0))
+		excuseChangeRepeated.when(s.timeline.affected(p, window, recovering) != 0),
+		excuseAbandonNeedsAll.when(stage == quorum.ChangeOld && c.mayHideOpening(s.timeline.affected(p, window, unavailable))))
 	switch {
 	case errors.Is(err, quorum.ErrMismatch) && s.timeline.affected(nil, s.instant(), stageLost) != 0:
 		s.strand(excuseStageUnrecoverable)

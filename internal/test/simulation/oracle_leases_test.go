@@ -40,7 +40,7 @@ func (s *simulation) explainLoss(h *holding, reason quorum.LossReason, forced bo
 	case h.call.noRenew && now >= h.extendedUntil-rounding-h.longestTTL/100:
 		return excuseNoRenew
 	case reason == quorum.LostQuorum && h.promotion.overlaps(s.instant()) && s.rejections.stores(h, quorum.KindConvert, h.promotion) != 0:
-		return excuseReaderInPromotion
+		return excuseFailedPromotion
 	}
 	return s.explainFailedRenewals(h, reason)
 }
@@ -95,6 +95,9 @@ func (s *simulation) storesWithoutVote(h *holding, past span) (stores storeMask)
 			if downtime[id] > h.ttl/3 || moving || f.from < h.since+callLimit || f.effect&(recovering|unconfigured) != 0 {
 				stores |= only(id)
 			}
+		}
+		if f.from < h.since+h.ttl/3+callLimit { // until its first renewal, a nested member has no vote to spare
+			stores |= s.timeline.nestedMembers(f.stores, past)
 		}
 	}
 	return stores

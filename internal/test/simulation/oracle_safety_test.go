@@ -17,7 +17,9 @@ func (s *simulation) checkExclusion(h *holding) {
 		if h.validity() <= 0 {
 			return
 		}
-		s.history.held = slices.DeleteFunc(s.history.held, func(o *holding) bool { return s.claimOf(o) == "" && !o.running })
+		s.history.held = slices.DeleteFunc(s.history.held, func(o *holding) bool {
+			return s.claimOf(o) == "" && !o.running && !o.keptByMinHold(s.now())
+		})
 		for _, o := range s.history.held {
 			claim := s.claimOf(o)
 			switch {

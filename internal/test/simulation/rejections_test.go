@@ -7,13 +7,18 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// rejection is a repair or a conversion that a store rejected because of another client.
+// rejection is a repair or a conversion that a store rejected because of another client, or a
+// conversion that it rejected because it has entered another stage.
 type rejection struct {
 	at      time.Duration
 	process *process
 	store   int
 	key     string
 	kind    quorum.Kind
+}
+
+func isRejection(kind quorum.Kind, outcome quorum.Outcome) bool {
+	return outcome == quorum.OutcomeContended && kind != quorum.KindNew || outcome == quorum.OutcomeMismatch && kind == quorum.KindConvert
 }
 
 // rejections records the rejections that clients have received. Its methods may be called with any

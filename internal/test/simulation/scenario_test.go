@@ -1,6 +1,9 @@
 package simulation
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // shortestTTL is the lowest TTL and MaxTTL in any scenario.
 const shortestTTL = 3 * time.Second
@@ -29,6 +32,12 @@ func (c plannedChange) result() storeSet {
 		return c.from
 	}
 	return c.to
+}
+
+// mayHideOpening reports whether the failed stores include an old one, and form a quorum of the new
+// set together with one other store.
+func (c plannedChange) mayHideOpening(failed storeMask) bool {
+	return failed&c.from.stores != 0 && slices.ContainsFunc(c.to.stores.ids(), func(id int) bool { return c.to.hasQuorumWithout(^(failed | only(id))) })
 }
 
 // drawScenario returns a short, dense scenario for most seeds, because those find the most bugs

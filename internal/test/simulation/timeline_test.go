@@ -152,6 +152,18 @@ func (t *timeline) anySet(s span, match func(storeSet) bool) bool {
 	return slices.ContainsFunc(t.periods, func(p period) bool { return p.overlaps(s) && match(p.set) })
 }
 
+// nestedMembers returns the stores of the nested members that were in use in s and contain any of the
+// given stores.
+func (t *timeline) nestedMembers(stores storeMask, s span) (members storeMask) {
+	t.anySet(s, func(set storeSet) bool {
+		if set.layout == nested && set.groups()[0]&stores != 0 {
+			members |= set.groups()[0]
+		}
+		return false
+	})
+	return members
+}
+
 // changing reports whether a membership change was in progress at some time in s.
 func (t *timeline) changing(s span) bool {
 	sets := 0
