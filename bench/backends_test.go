@@ -67,17 +67,40 @@ func (d deployment) row() row {
 	return row{name: byDefault.name, open: func(s *servers) locks { return locker{d.locker(s, quorum.CallLimit(3*time.Second))} }}
 }
 
-// workloads measures rows with one client, with 128 goroutines and under contention.
-func workloads(b *testing.B, s *servers, rows []row, contenders int, report func(workload string, t *setting)) {
-	run := func(workload string, measure func() *setting) {
-		b.Run(workload, func(b *testing.B) {
+// workload is a named measurement of rows.
+type workload struct {
+	name    string
+	measure func(s *servers, rows []row) *setting
+}
+
+func uncontendedWorkload(name string, use pattern) workload {
+	return workload{name, func(s *servers, rows []row) *setting {
+		if use.goroutines == 1 {
+			return s.uncontended(rows, use, planned(24, 200*time.Millisecond))
+		}
+		return s.uncontended(rows, use, planned(5, 600*time.Millisecond))
+	}}
+}
+
+func contendedWorkload(clients int) workload {
+	return workload{fmt.Sprint(clients, " clients on one key"), func(s *servers, rows []row) *setting {
+		return s.contended(rows, clients, clients, planned(3, 2*time.Second))
+	}}
+}
+
+var (
+	oneClientWorkload  = uncontendedWorkload("one client, 15 keys", oneClient)
+	goroutinesWorkload = uncontendedWorkload("128 goroutines", manyGoroutines)
+)
+
+// runWorkloads measures rows with each workload.
+func runWorkloads(b *testing.B, s *servers, rows []row, report func(workload string, t *setting), workloads ...workload) {
+	for _, w := range workloads {
+		b.Run(w.name, func(b *testing.B) {
 			s.tb = b // closes the clients before the next workload
-			report(workload, measure())
+			report(w.name, w.measure(s, rows))
 		})
 	}
-	run("one client", func() *setting { return s.uncontended(rows, 1, false, planned(45, 200*time.Millisecond)) })
-	run("128 goroutines", func() *setting { return s.uncontended(rows, 128, false, planned(5, 600*time.Millisecond)) })
-	run(fmt.Sprint(contenders, " clients on one key"), func() *setting { return s.contended(rows, contenders, planned(3, 2*time.Second)) })
 }
 
 // compare measures quorum and the baselines on one server.
@@ -90,20 +113,25 @@ func (k backend) compare(b *testing.B, r *report) {
 		{"Requests", "commands", twoDecimals}, {"Durable writes", "writes", twoDecimals},
 		{"Client CPU (µs)", "client CPU", whole}, {"Server CPU (µs)", "server CPU", whole}, {"Longest wait (ms)", "longest", millis},
 	}, "Workload", "Lock")
-	workloads(b, s, rows, k.contenders, out.addSetting)
+	runWorkloads(b, s, rows, out.addSetting, oneClientWorkload, uncontendedWorkload("one client, new keys", oneOnNewKeys),
+		uncontendedWorkload("two clients in turns", twoInTurns), goroutinesWorkload, contendedWorkload(k.contenders))
 	r.show(strings.ToLower(k.name), out)
 }
 
-// mixedQuorums measures quorums of three different kinds of server.
+// mixedQuorums compares quorums of three kinds of server with their two cheapest stores alone.
 func mixedQuorums(b *testing.B, r *report) {
-	out := newTable([]column{
-		{"Locks/s", "rate", whole}, {"Spread", "± rate", percent}, {"Median (ms)", "cycle", millis}, {"p99 (ms)", "cycle p99", millis},
-	}, "Workload", "Quorum")
-	for _, third := range []backend{postgresBackend, consulBackend} {
-		b.Run(third.name, func(b *testing.B) {
-			mixed := deploy(b, true, redisBackend, etcdBackend, third).row()
-			mixed.name = "Redis + etcd + " + third.name
-			workloads(b, start(b, 0, 0), []row{mixed}, 16, out.addSetting)
+	out := &table{head: []string{"Quorum", "Workload", "Locks/s", "First two alone (locks/s)", "Ratio", "Fairness"}, labels: 2}
+	for _, kinds := range [][]backend{{redisBackend, postgresBackend, etcdBackend}, {redisBackend, etcdBackend, consulBackend}} {
+		b.Run(kinds[2].name, func(b *testing.B) {
+			all, two := deploy(b, true, kinds...).row(), deploy(b, true, kinds[:2]...).row()
+			all.name, two.name = "all", "two"
+			label := kinds[0].name + " + " + kinds[1].name + " + " + kinds[2].name
+			runWorkloads(b, start(b, 0, 0), []row{all, two}, func(workload string, t *setting) {
+				out.add(label, workload, whole(t.median(all.name, "rate")), whole(t.median(two.name, "rate")),
+					twoDecimals(t.ratio(all.name, two.name, "rate")), twoDecimals(t.median(all.name, "fairness")))
+				label = ""
+			}, uncontendedWorkload("one client, 30 keys", pattern{goroutines: 1, keys: 30}), goroutinesWorkload,
+				uncontendedWorkload("128 goroutines, new keys", manyOnNewKeys), contendedWorkload(16))
 		})
 	}
 	r.show("mixed", out)

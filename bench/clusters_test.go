@@ -3,18 +3,13 @@
 package bench
 
 import (
-	"net/http"
 	"strings"
 	"testing"
-
-	"github.com/hashicorp/consul/api"
-	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
-// clusters compares quorum with the locks of the client libraries on three-node clusters. Unlike in
-// [backend.compare], the baselines get the connection settings that the stores use for a DSN.
+// clusters compares quorum with the locks of the client libraries on three-node clusters.
 func clusters(b *testing.B, r *report) {
 	out := newTable(nil, "Cluster", "Workload")
 	out.head = append(out.head, "quorum (locks/s)", "Baseline (locks/s)", "Ratio", "Lowest ratio", "Highest ratio")
@@ -26,12 +21,12 @@ func clusters(b *testing.B, r *report) {
 			addr, baseline := c.start(b)
 			c.backend.start = func(testing.TB, bool) string { return addr }
 			ours, label := deploy(b, true, c.backend).row(), c.name
-			workloads(b, start(b, 0, 0), []row{ours, baseline}, 16, func(workload string, t *setting) {
+			runWorkloads(b, start(b, 0, 0), []row{ours, baseline}, func(workload string, t *setting) {
 				ratios := t.ratios(ours.name, baseline.name, "rate")
 				out.add(label, workload, whole(t.median(ours.name, "rate")), whole(t.median(baseline.name, "rate")),
 					twoDecimals(quantile(ratios, 0.5)), twoDecimals(quantile(ratios, 0)), twoDecimals(quantile(ratios, 1)))
 				label = ""
-			})
+			}, oneClientWorkload, goroutinesWorkload, contendedWorkload(16))
 		})
 	}
 	r.show("clusters", out)
@@ -42,16 +37,11 @@ func startEtcdCluster(tb testing.TB) (addr string, baseline row) {
 	for _, n := range testserver.EtcdCluster(tb, 3, testserver.EtcdDefaultTimeouts, testserver.EtcdFlags("--unsafe-no-fsync=false")) {
 		addrs = append(addrs, n.Addr)
 	}
-	return strings.Join(addrs, ","), row{name: "concurrency.Mutex", open: func(s *servers) locks {
-		return openEtcdLocks(s.tb, addrs, grpc.WithStaticStreamWindowSize(16<<20), grpc.WithStaticConnWindowSize(16<<20))
-	}}
+	return strings.Join(addrs, ","), etcdMutex(addrs...)
 }
 
 func startConsulCluster(tb testing.TB) (addr string, baseline row) {
 	addr = testserver.ConsulAgent(tb, testserver.ConsulCluster(tb, 3)).Addr
 	awaitConsulSessions(tb, addr)
-	return addr, row{name: "api.Lock", open: func(s *servers) locks {
-		config := &api.Config{Address: addr, Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
-		return consulLocks{consulClient(s.tb, config), make(chan string, 1024)}
-	}}
+	return addr, consulLock(addr)
 }

@@ -5,6 +5,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"net/http"
 	"testing"
 	"time"
 
@@ -21,11 +22,16 @@ var consulBackend = backend{
 		m := scrape(tb, "http://"+addr+"/v1/agent/metrics?format=prometheus")
 		return count{commands: m.sum("consul_api_http_count"), writes: m.sum("consul_raft_apply"), cpu: m.cpu()}
 	},
-	baselines: func(addr string) []row {
-		return []row{{name: "api.Lock", open: func(s *servers) locks {
-			return consulLocks{consulClient(s.tb, &api.Config{Address: addr}), make(chan string, 1024)}
-		}}}
-	},
+	baselines: func(addr string) []row { return []row{consulLock(addr)} },
+}
+
+// consulLock disables compression, as consulstore does for a DSN. Each of its locks also runs a
+// blocking query, so it keeps two idle connections for each goroutine.
+func consulLock(addr string) row {
+	return row{name: "api.Lock", open: func(s *servers) locks {
+		transport := &http.Transport{MaxIdleConnsPerHost: 2 * manyGoroutines.goroutines, DisableCompression: true}
+		return consulLocks{consulClient(s.tb, &api.Config{Address: addr, Transport: transport}), make(chan string, 1024)}
+	}}
 }
 
 func startConsul(tb testing.TB, manyClients bool) string {

@@ -24,15 +24,19 @@ var etcdBackend = backend{
 		m := scrape(tb, "http://"+addr+"/metrics")
 		return count{commands: m.sum("grpc_server_msg_received_total"), writes: m.sum("etcd_server_proposals_committed_total"), cpu: m.cpu()}
 	},
-	baselines: func(addr string) []row {
-		return []row{{name: "concurrency.Mutex", open: func(s *servers) locks { return openEtcdLocks(s.tb, []string{addr}) }}}
-	},
+	baselines: func(addr string) []row { return []row{etcdMutex(addr)} },
+}
+
+func etcdMutex(addrs ...string) row {
+	return row{name: "concurrency.Mutex", open: func(s *servers) locks { return openEtcdLocks(s.tb, addrs) }}
 }
 
 // etcdLocks are the mutexes of etcd's client library. They share one session.
 type etcdLocks struct{ *concurrency.Session }
 
-func openEtcdLocks(tb testing.TB, addrs []string, options ...grpc.DialOption) locks {
+// openEtcdLocks uses the flow-control windows that etcdstore sets for a DSN.
+func openEtcdLocks(tb testing.TB, addrs []string) locks {
+	options := []grpc.DialOption{grpc.WithStaticStreamWindowSize(16 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 	c, err := clientv3.New(clientv3.Config{Endpoints: addrs, DialOptions: options, Logger: zap.NewNop()})
 	if err != nil {
 		tb.Fatal(err)

@@ -16,18 +16,13 @@ var headlineRows = []row{byDefault, redsyncPlain, redsyncRueidis}
 func redisComparison(b *testing.B, r *report) {
 	var h headline
 	b.Run("latency", func(b *testing.B) { h.latency = redisLatency(b, r) })
-	b.Run("throughput", func(b *testing.B) { h.throughput = redisThroughput(b, r) })
-	b.Run("contention", func(b *testing.B) {
-		h.contention = start(b, 3, 0).contended(headlineRows, 64, planned(2, 3*time.Second))
-		r.show("contention", h.contention.figures("Library", []column{
-			{"Locks/s", "rate", whole}, {"Longest wait (ms)", "longest", millis}, {"Fairness", "fairness", twoDecimals}, {"Requests", "commands", oneDecimal},
-		}))
-	})
+	b.Run("throughput", func(b *testing.B) { h.single, h.throughput = redisThroughput(b, r) })
+	b.Run("contention", func(b *testing.B) { h.contention = redisContention(b, r) })
 	b.Run("failure", func(b *testing.B) {
 		h.failure = serverFailure(b, planned(1, time.Second), headlineRows)
 		r.show("failure", h.failure.figures("Library", failureColumns))
 	})
-	if h.latency != nil && h.throughput != nil && h.contention != nil && h.failure != nil {
+	if h.latency != nil && h.single != nil && h.throughput != nil && h.contention != nil && h.failure != nil {
 		r.show("headline", h.table())
 		r.plotted = h.throughput
 	}
@@ -40,41 +35,60 @@ func redisLatency(b *testing.B, r *report) (three *setting) {
 	}, "Servers", "Library")
 	b.Run("3 servers", func(b *testing.B) {
 		rows := slices.Concat(orders, headlineRows[1:])
-		three = start(b, 3, oneWayDelay).uncontended(rows, 1, false, planned(5, 250*time.Millisecond))
+		three = start(b, 3, oneWayDelay).uncontended(rows, oneClient, planned(5, 250*time.Millisecond))
 		out.addSetting("3", three)
 	})
 	for _, n := range []int{5, 9} {
 		b.Run(fmt.Sprint(n, " servers"), func(b *testing.B) {
-			out.addSetting(fmt.Sprint(n), start(b, n, oneWayDelay).uncontended(headlineRows, 1, false, planned(5, 200*time.Millisecond)))
+			out.addSetting(fmt.Sprint(n), start(b, n, oneWayDelay).uncontended(headlineRows, oneClient, planned(5, 200*time.Millisecond)))
 		})
 	}
 	r.show("latency", out)
 	return three
 }
 
-// redisThroughput returns the measurement with three servers and reused keys.
-func redisThroughput(b *testing.B, r *report) (three *setting) {
+// redisThroughput returns the measurements of one goroutine on one server, and of many goroutines on three.
+func redisThroughput(b *testing.B, r *report) (single, three *setting) {
 	out := newTable([]column{
 		{"Locks/s", "rate", whole}, {"Ratio", "× redsync rate", twoDecimals}, {"Spread", "± rate", percent},
 		{"Client CPU (µs)", "client CPU", whole}, {"Server CPU (µs)", "server CPU", whole},
 	}, "Servers", "Library")
-	measure := func(name string, n int, newKeys bool, more ...row) (t *setting) {
+	measure := func(name string, n int, use pattern, more ...row) (t *setting) {
 		b.Run(name, func(b *testing.B) {
-			t = start(b, n, 0).uncontended(slices.Concat(headlineRows, more), 128, newKeys, planned(4, 300*time.Millisecond))
+			t = start(b, n, 0).uncontended(slices.Concat(headlineRows, more), use, planned(4, 300*time.Millisecond))
 			out.addSetting(name, t)
 		})
 		return t
 	}
-	measure("1", 1, false, redislockRow, rueidislockRow)
-	three = measure("3", 3, false, redsyncTuned)
-	measure("3, new keys", 3, true)
-	measure("5", 5, false)
+	single = measure("1, one goroutine", 1, oneClient, redislockRow, rueidislockRow)
+	measure("1", 1, manyGoroutines, redislockRow, rueidislockRow)
+	three = measure("3", 3, manyGoroutines, redsyncTuned)
+	measure("3, new keys", 3, manyOnNewKeys)
+	measure("5", 5, manyGoroutines)
 	r.show("throughput", out)
-	return three
+	return single, three
+}
+
+// redisContention returns the measurement with separate clients.
+func redisContention(b *testing.B, r *report) (separate *setting) {
+	out := newTable([]column{
+		{"Locks/s", "rate", whole}, {"Longest wait (ms)", "longest", millis}, {"Fairness", "fairness", twoDecimals}, {"Requests", "commands", twoDecimals},
+	}, "Contenders", "Library")
+	measure := func(name string, clients int) (t *setting) {
+		b.Run(name, func(b *testing.B) {
+			t = start(b, 3, 0).contended(headlineRows, 64, clients, planned(2, 3*time.Second))
+			out.addSetting(name, t)
+		})
+		return t
+	}
+	separate = measure("64 clients", 64)
+	measure("64 goroutines of one client", 1)
+	r.show("contention", out)
+	return separate
 }
 
 // headline holds the measurements that the README quotes.
-type headline struct{ latency, throughput, contention, failure *setting }
+type headline struct{ latency, single, throughput, contention, failure *setting }
 
 func (h headline) table() *table {
 	out := &table{head: append([]string{"Workload"}, names(headlineRows)...), labels: 1}
@@ -87,6 +101,8 @@ func (h headline) table() *table {
 	}
 	add("Acquire and release, 3 servers, 2 ms round trip (ms)", h.latency, "cycle", millis)
 	add("Throughput, 3 servers, 128 goroutines (locks/s)", h.throughput, "rate", whole)
+	add("Throughput, 1 server, 1 goroutine (locks/s)", h.single, "rate", whole)
+	add("Throughput, 64 clients on one key (locks/s)", h.contention, "rate", whole)
 	add("Longest wait, 64 clients on one key (ms)", h.contention, "longest", millis)
 	add("p99 latency with 1 of 5 servers frozen (ms)", h.failure, "frozen p99", millis)
 	return out

@@ -24,10 +24,10 @@ import (
 // best under contention.
 var (
 	redsyncPlain = row{name: "redsync", commands: redsyncCommands, open: func(s *servers) locks {
-		return redsyncOver(s.pools(func(addr string) *redis.Options { return &redis.Options{Addr: addr} }))
+		return redsyncOver(s.pools())
 	}}
 	redsyncTuned = row{name: "redsync, tuned", commands: redsyncCommands, open: func(s *servers) locks {
-		return redsyncOver(s.pools(tuned), redsyncOptions...)
+		return redsyncOver(s.pools(), redsyncOptions...)
 	}}
 	redsyncRueidis = row{name: "redsync on rueidis, tuned", commands: redsyncCommands, open: func(s *servers) locks {
 		var pools []redsyncredis.Pool
@@ -49,8 +49,12 @@ var (
 	}
 )
 
+// tuned returns the connection settings that redisstore uses for a DSN.
 func tuned(addr string) *redis.Options {
-	return &redis.Options{Addr: addr, MaxRetries: -1, ContextTimeoutEnabled: true}
+	return &redis.Options{
+		Addr: addr, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
+		DialTimeout: time.Second, ReadTimeout: 2 * time.Second, WriteTimeout: 2 * time.Second,
+	}
 }
 
 // client returns a go-redis client that is closed after the measurement.
@@ -60,10 +64,10 @@ func (s *servers) client(o *redis.Options) *redis.Client {
 	return c
 }
 
-func (s *servers) pools(options func(addr string) *redis.Options) []redsyncredis.Pool {
+func (s *servers) pools() []redsyncredis.Pool {
 	var pools []redsyncredis.Pool
 	for _, addr := range s.addrs {
-		pools = append(pools, redsyncgoredis.NewPool(s.client(options(addr))))
+		pools = append(pools, redsyncgoredis.NewPool(s.client(tuned(addr))))
 	}
 	return pools
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -72,7 +73,7 @@ func (s *servers) locker(options ...quorum.Option) *quorum.Locker {
 	return s.initializedLocker(set, options...)
 }
 
-// initializedLocker returns a Locker for set. The first call initializes the stores.
+// initializedLocker returns a Locker for set. The first call for a set initializes its stores.
 func (s *servers) initializedLocker(set quorum.Store, options ...quorum.Option) *quorum.Locker {
 	s.tb.Helper()
 	l, err := quorum.New(set, append([]quorum.Option{quorum.TTL(ttl)}, options...)...)
@@ -84,11 +85,11 @@ func (s *servers) initializedLocker(set quorum.Store, options ...quorum.Option) 
 		defer cancel()
 		_ = l.Close(ctx) // a server may be down by now
 	})
-	if !s.initialized {
+	if !slices.Contains(s.initialized, set.Name()) {
 		if err := l.Init(s.tb.Context()); err != nil {
 			s.tb.Fatal(err)
 		}
-		s.initialized = true
+		s.initialized = append(s.initialized, set.Name())
 	}
 	return l
 }

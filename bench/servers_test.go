@@ -23,7 +23,7 @@ type servers struct {
 	delay       time.Duration // one way
 	overhead    count         // the cost of reading the counters
 	counters    func() count  // replaces the Redis counters for another backend
-	initialized bool          // the stores are initialized
+	initialized []string      // the names of the sets that are initialized
 	contending  bool          // clients that are opened now will compete for one key
 }
 

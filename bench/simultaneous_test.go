@@ -23,7 +23,7 @@ func simultaneousAttempts(b *testing.B, report *report) {
 		firstRest.name: tryQuorum(quorum.FirstThenRest),
 		allAtOnce.name: tryQuorum(quorum.AllAtOnce),
 		redsyncPlain.name: func(s *servers) func(string) held {
-			locks := redsync.New(s.pools(tuned)...)
+			locks := redsync.New(s.pools()...)
 			return func(key string) held {
 				m := locks.NewMutex(key, redsync.WithTries(1))
 				if m.Lock() != nil {
@@ -40,24 +40,67 @@ func simultaneousAttempts(b *testing.B, report *report) {
 			all[r.name] = append(all[r.name], attempts[r.name](s))
 		}
 	}
-	out := newTable([]column{{"Rounds with a winner", "winner", percent}, {"Median time to win (ms)", "took", millis}}, "Servers up", "Library")
-	measure := func(up string) {
-		const warmUp = 5 // rounds in which clients connect and detect a stopped server
-		rounds := planned(30, 0).rounds
-		out.addSetting(up, interleave(rows, 1, func(r row, _ int) sample {
-			var won []time.Duration
-			for round := range warmUp + rounds {
-				if took, ok := stampede(all[r.name], fmt.Sprint(up, r.name, round)); ok && round >= warmUp {
-					won = append(won, took)
-				}
-			}
-			return sample{"winner": float64(len(won)) / float64(rounds), "took": percentile(won, 0.5)}
-		}))
+	out := newTable([]column{{"Rounds with a winner", "winner", exactPercent}, {"Median time to win (ms)", "took", millis}}, "Stores", "Library")
+	measure := func(stores string) {
+		out.addSetting(stores, interleave(rows, 1, func(r row, _ int) sample { return stampedes(all[r.name], stores+r.name, 30) }))
 	}
-	measure("3 of 3")
+	measure("3 Redis servers")
 	s.nodes[0].Stop()
-	measure("2 of 3")
+	measure("2 of 3 Redis servers")
+
+	const rankedByCost, rankedByKey = "quorum", "quorum, half ranking by key"
+	d, mixed := deploy(b, true, redisBackend, postgresBackend, etcdBackend), map[string][]func(string) held{}
+	for i := range 16 {
+		mixed[rankedByCost] = append(mixed[rankedByCost], tryLocker(d.locker(s)))
+		if i%2 == 0 {
+			mixed[rankedByKey] = append(mixed[rankedByKey], tryLocker(d.locker(s)), tryLocker(d.lockerWithoutCosts(s)))
+		}
+	}
+	out.addSetting("Redis + PostgreSQL + etcd", interleave([]row{{name: rankedByCost}, {name: rankedByKey}}, 1, func(r row, _ int) sample {
+		return stampedes(mixed[r.name], r.name, 200)
+	}))
 	report.show("simultaneous", out)
+}
+
+// withoutCost makes a client rank a store by the key's hash alone, as release e4968a2b does.
+type withoutCost struct{ quorum.Store }
+
+func (s withoutCost) Unwrap() quorum.Store { return s.Store }
+
+func (s withoutCost) Limits() quorum.Limits {
+	limits := s.Store.Limits()
+	limits.Cost = 0
+	return limits
+}
+
+func (d deployment) lockerWithoutCosts(s *servers) *quorum.Locker {
+	opened, err := quorum.Open(s.tb.Context(), d.dsns, d.openers...)
+	if err != nil {
+		s.tb.Fatal(err)
+	}
+	s.tb.Cleanup(func() { _ = opened.Close() })
+	var members []quorum.Store
+	for _, m := range opened.Members() {
+		members = append(members, withoutCost{m})
+	}
+	set, err := quorum.Combine(quorum.Consensus(), members...)
+	if err != nil {
+		s.tb.Fatal(err)
+	}
+	return s.initializedLocker(set)
+}
+
+// stampedes repeats stampede with new keys.
+func stampedes(all []func(key string) held, prefix string, rounds int) sample {
+	const warmUp = 5 // rounds in which clients connect and detect a stopped server
+	rounds = planned(rounds, 0).rounds
+	var won []time.Duration
+	for round := range warmUp + rounds {
+		if took, ok := stampede(all, fmt.Sprint(prefix, round)); ok && round >= warmUp {
+			won = append(won, took)
+		}
+	}
+	return sample{"winner": float64(len(won)) / float64(rounds), "took": percentile(won, 0.5)}
 }
 
 // stampede makes all clients try to acquire key at the same moment. It returns how
@@ -89,14 +132,15 @@ func stampede(all []func(key string) held, key string) (first time.Duration, ok 
 }
 
 func tryQuorum(order quorum.Order) func(s *servers) func(string) held {
-	return func(s *servers) func(string) held {
-		l := s.locker(quorum.AskOrder(order))
-		return func(key string) held {
-			lease, err := l.TryAcquire(context.Background(), key)
-			if err != nil {
-				return nil
-			}
-			return lease
+	return func(s *servers) func(string) held { return tryLocker(s.locker(quorum.AskOrder(order))) }
+}
+
+func tryLocker(l *quorum.Locker) func(string) held {
+	return func(key string) held {
+		lease, err := l.TryAcquire(context.Background(), key)
+		if err != nil {
+			return nil
 		}
+		return lease
 	}
 }

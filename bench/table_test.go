@@ -89,11 +89,12 @@ func (t *setting) figures(label string, columns []column) *table {
 }
 
 // These functions format figures. A figure that was not measured is a dash.
-func whole(v float64) string       { return form("%.0f", v) }
-func oneDecimal(v float64) string  { return form("%.1f", v) }
-func twoDecimals(v float64) string { return form("%.2f", v) }
-func percent(v float64) string     { return form("%.0f%%", 100*v) }
-func millis(us float64) string     { return form("%.1f", us/1000) }
+func whole(v float64) string        { return form("%.0f", v) }
+func oneDecimal(v float64) string   { return form("%.1f", v) }
+func twoDecimals(v float64) string  { return form("%.2f", v) }
+func percent(v float64) string      { return form("%.0f%%", 100*v) }
+func exactPercent(v float64) string { return form("%.1f%%", 100*v) }
+func millis(us float64) string      { return form("%.1f", us/1000) }
 
 func form(format string, v float64) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {

@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"context"
 	"math"
 	"slices"
 	"strings"
@@ -23,21 +24,49 @@ func planned(rounds int, length time.Duration) plan {
 	return plan{rounds, length}
 }
 
-// uncontended measures goroutines that share a client and lock different keys. Each
-// goroutine reuses its key unless newKeys is set.
-func (s *servers) uncontended(rows []row, goroutines int, newKeys bool, p plan) *setting {
+// pattern is the way in which goroutines use uncontended keys.
+type pattern struct {
+	goroutines int
+	keys       int  // that each goroutine cycles through; 0 means a new key for every lock
+	turns      bool // two clients alternate; with an odd number of keys, every lock changes hands
+}
+
+// One goroutine uses many keys, because a store's fast path may apply only to the last one, and the
+// key determines which stores are queried.
+var (
+	oneClient      = pattern{goroutines: 1, keys: 15}
+	oneOnNewKeys   = pattern{goroutines: 1}
+	twoInTurns     = pattern{goroutines: 1, keys: 15, turns: true}
+	manyGoroutines = pattern{goroutines: 128, keys: 1}
+	manyOnNewKeys  = pattern{goroutines: 128}
+)
+
+// alternating uses two clients in turn. It is not safe for concurrent use.
+type alternating [2]locks
+
+func (a *alternating) acquire(ctx context.Context, key string) (held, error) {
+	a[0], a[1] = a[1], a[0]
+	return a[0].acquire(ctx, key)
+}
+
+// uncontended measures goroutines that share a client and lock different keys.
+func (s *servers) uncontended(rows []row, use pattern, p plan) *setting {
 	s.contending = false
 	clients := map[string][]locks{}
 	for _, r := range rows {
-		clients[r.name] = slices.Repeat([]locks{r.open(s)}, goroutines)
+		client := r.open(s)
+		if use.turns {
+			client = &alternating{client, r.open(s)}
+		}
+		clients[r.name] = slices.Repeat([]locks{client}, use.goroutines)
 		s.warm(r, clients[r.name]...)
 	}
 	return interleave(rows, p.rounds, func(r row, round int) sample {
-		key := keys(r, 0, false)
-		if newKeys {
-			key = keys(r, round+1, true)
+		key := keys(r, round+1, true)
+		if reused := keys(r, 0, false); use.keys > 0 {
+			key = func(worker, cycle int) string { return reused(worker*use.keys+cycle%use.keys, 0) }
 		}
-		m, cycles := s.sample(r, load{locks: clients[r.name], workers: goroutines, key: key, length: p.length})
+		m, cycles := s.sample(r, load{locks: clients[r.name], workers: use.goroutines, key: key, length: p.length})
 		if i := slices.IndexFunc(cycles, func(c cycle) bool { return c.err != nil }); i >= 0 {
 			s.tb.Logf("%s: %.1f%% of the cycles failed: %v", r.name, 100*(1-m["success"]), cycles[i].err)
 		}
@@ -45,13 +74,14 @@ func (s *servers) uncontended(rows []row, goroutines int, newKeys bool, p plan) 
 	})
 }
 
-// contended measures separate clients that compete for one key and hold it for a
-// millisecond. Waits that are canceled at the end count towards the longest wait.
-func (s *servers) contended(rows []row, contenders int, p plan) *setting {
+// contended measures goroutines that compete for one key and hold it for a millisecond. They
+// are spread over the given number of clients. Waits that are canceled at the end count towards
+// the longest wait.
+func (s *servers) contended(rows []row, contenders, clientCount int, p plan) *setting {
 	s.contending = true
 	clients := map[string][]locks{}
 	for _, r := range rows {
-		for range contenders {
+		for range clientCount {
 			clients[r.name] = append(clients[r.name], r.open(s))
 		}
 		s.warm(r, clients[r.name]...)
