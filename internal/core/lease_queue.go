@@ -8,9 +8,9 @@ import (
 )
 
 // queueState is the state of a Lease that is waiting in the stores' queues. When it has the turn
-// in a quorum of stores, it requests their votes. Queuing in every store keeps the order fair even
-// though the stores do not communicate. Notifications may be lost, so the lease also polls each
-// store periodically.
+// in a quorum of stores, it requests their votes. One ticket in all queues keeps the order fair
+// even though the stores do not communicate; see [Quorum.spare] for the queues that it joins.
+// Notifications may be lost, so the lease also polls each store periodically.
 type queueState struct {
 	places       []queuePlace
 	failedRounds uint8         // attempts that failed although it was our turn

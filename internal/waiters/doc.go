@@ -9,8 +9,10 @@
 //
 //   - One waiter queries the stores on behalf of the process. Otherwise a thousand waiting
 //     goroutines would send a thousand requests to each store after every release.
-//   - Waiters join the queue of every store, because stores do not communicate. A queue can only
-//     reject requests, so neither mutual exclusion nor token order depends on it.
+//   - Waiters join a queue in each store of a quorum, because stores do not communicate. A queue
+//     can only reject requests, so neither mutual exclusion nor token order depends on it.
+//   - While another goroutine has just acquired the lock, the next waiter does not join the queues.
+//     A brief hold then costs no more requests than an uncontended one.
 //   - Each entry at the front gets a separate turn, so readers enter together, later readers do
 //     not overtake a writer, and a dead reader delays no one.
 //   - A release wakes the first waiter, and the second in case the first is dead. Waking all

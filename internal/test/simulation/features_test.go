@@ -69,6 +69,7 @@ const (
 	useAsync         feature = "async"
 	useLatency       feature = "latency"
 	useDrift         feature = "drift"
+	useCosts         feature = "costs" // the stores differ in Limits.Cost
 	useNested        feature = "nested"
 	useStrategies    feature = "strategies"
 	useFaultAfterJob feature = "fault-after-job" // a fault or cancellation coincides with the end of a function
@@ -103,7 +104,7 @@ var (
 	clientFeatures  = []feature{
 		useShared, useConvert, useExtend, useNoRenew, useHeartbeat, useMinHold, useMaxHold, useHandover, useCancel, useOptions,
 		usePreferred, useAgain, useOtherCount, useSlowStop, useClose, useCrash, useConfig, useObserver, useAsync, useLatency, useDrift,
-		useNested, useStrategies, useFaultAfterJob,
+		useCosts, useNested, useStrategies, useFaultAfterJob,
 	}
 	changeFeatures = []feature{
 		changeInSteps, changeDisjoint, changeMaxTTL, changeReverse, changeAbandon, changeNewServers, changeRetire, changeTwoOperators,

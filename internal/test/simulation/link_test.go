@@ -129,6 +129,9 @@ func (l *link) Name() string { return l.store.Name() }
 func (l *link) Limits() quorum.Limits {
 	limits := l.store.Limits()
 	limits.Reach, limits.Doubles = quorum.ReachCluster, l.resends
+	if l.process.ranksByCost {
+		limits.Cost = l.id % 3
+	}
 	return limits
 }
 

@@ -9,14 +9,15 @@ import (
 
 // process is a client or an operator. It has its own clock and its own links to the stores.
 type process struct {
-	sim       *simulation
-	name      string
-	random    *random
-	clock     *processClock
-	latency   time.Duration // the longest delay of a message without a fault
-	lateLimit time.Duration // the longest delay of a late or duplicated request
-	ttl       time.Duration // the default TTL, if MaxTTL allows it
-	onStage   func()        // if set, called when one of its requests changes the stage of a store
+	sim         *simulation
+	name        string
+	random      *random
+	clock       *processClock
+	latency     time.Duration // the longest delay of a message without a fault
+	lateLimit   time.Duration // the longest delay of a late or duplicated request
+	ttl         time.Duration // the default TTL, if MaxTTL allows it
+	ranksByCost bool          // false also stands for an earlier release, which ranks the stores differently
+	onStage     func()        // if set, called when one of its requests changes the stage of a store
 }
 
 func (s *simulation) newProcess(r *random, role string) *process {
@@ -24,6 +25,7 @@ func (s *simulation) newProcess(r *random, role string) *process {
 		sim: s, name: fmt.Sprint(role, s.processCount.Add(1)), random: r.fork(),
 		clock: &processClock{running: s.newClock(r)}, lateLimit: lateLimit, ttl: pick(r, s.maxTTLs...),
 	}
+	p.ranksByCost = !r.oneIn(8) && s.on[useCosts]
 	if latency := pick[time.Duration](r, 1, 5, 30) * time.Millisecond; s.on[useLatency] {
 		p.latency = latency
 	}
