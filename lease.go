@@ -169,7 +169,9 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 }
 
 func (l *Lease) checkTTL(ttl time.Duration) error {
-	return l.locker.defaults.checkTTL(ttl, &l.backend().backendConfig)
+	s := l.locker.defaults
+	s.noRenew = l.settings.noRenew // selects the advice in the error
+	return s.checkTTL(ttl, &l.backend().backendConfig)
 }
 
 func (l *Lease) extendOnce(ctx context.Context, ttl time.Duration) error {

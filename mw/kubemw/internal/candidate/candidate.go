@@ -5,6 +5,7 @@ package candidate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -48,8 +49,11 @@ func (c *Candidate) Leader(ctx context.Context) (*Leader, error) {
 // Acquire takes the lock if it is free. Only Extend renews the lease.
 func (c *Candidate) Acquire(ctx context.Context, ttl time.Duration) error {
 	lease, err := c.Locks.TryAcquire(ctx, c.Key, quorum.TTL(ttl), quorum.NoRenew(), quorum.Label(c.Identity))
-	if err == nil {
+	switch {
+	case err == nil:
 		c.lease = lease
+	case errors.Is(err, quorum.ErrInvalidTTL):
+		return fmt.Errorf("the elector's LeaseDuration is not a valid TTL for lock %q: %w", c.Key, err)
 	}
 	return err
 }

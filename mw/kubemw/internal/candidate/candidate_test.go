@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,5 +74,20 @@ func TestLeaderFailsUntilAnExpiredLeaderStepsDown(t *testing.T) {
 		}
 		a.Leads = false
 		wantLeader(t, a, nil)
+	})
+}
+
+// The elector renews its lease itself, so the advice for automatic renewal does not apply.
+func TestLeaseDurationAboveMaxTTLIsExplained(t *testing.T) {
+	withLeader(t, func(t *testing.T, _, b *Candidate) {
+		err := b.Acquire(t.Context(), 137*time.Second)
+		if !errors.Is(err, quorum.ErrInvalidTTL) {
+			t.Fatalf("Acquire = %v, want ErrInvalidTTL", err)
+		}
+		for text, want := range map[string]bool{"LeaseDuration": true, "raise MaxTTL": true, "automatically": false} {
+			if strings.Contains(err.Error(), text) != want {
+				t.Errorf("%q mentions %q: %t, want %t", err, text, !want, want)
+			}
+		}
 	})
 }
