@@ -20,6 +20,8 @@ const noRecord = "EMPTY"
 const (
 	inCluster = "the server is a Redis Cluster node; use redis+cluster:// in the DSN or redis.NewClusterClient in Go, " +
 		"or use a standalone server for each store"
+	notCluster = "the server is not a Redis Cluster node; use redis:// or redis+sentinel:// in the DSN, " +
+		"or redis.NewClient or redis.NewFailoverClient in Go"
 	isSentinel = "the server is a Sentinel, which stores no locks; use redis+sentinel://host:port/master-name in the DSN " +
 		"or redis.NewFailoverClient in Go"
 )
@@ -112,6 +114,8 @@ func (s *Store) translate(err error) (_ error, noEffect bool) {
 	case isUnknownCommand(err): // err is omitted because it quotes the arguments, which include the owner ID
 		return fmt.Errorf("%w: the server has no %s command; enable it or use another server",
 			quorum.ErrUnsupported, missingCommand(err)), true
+	case strings.Contains(text, "cluster support disabled"):
+		return fmt.Errorf("%w: %s: %w", quorum.ErrUnsupported, notCluster, err), true
 	case s.userOnly && hasCode(text, "WRONGPASS"):
 		return fmt.Errorf("the DSN has a user but no password; use redis://:PASSWORD@host or redis://USER:PASSWORD@host: %w", err), true
 	}

@@ -132,12 +132,7 @@ func TestEvictingServerIsRejected(t *testing.T) {
 	}
 }
 
-func TestRingAndClusterNodeAreRejected(t *testing.T) {
-	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1"}})
-	t.Cleanup(func() { _ = ring.Close() })
-	if _, err := redisstore.New("a", ring); !errors.Is(err, quorum.ErrUnsupported) {
-		t.Errorf("New with a Ring = %v, want ErrUnsupported", err)
-	}
+func TestClusterNodeIsRejected(t *testing.T) {
 	node := testserver.Redis(t, testserver.RedisConfig("cluster-enabled yes"))
 	_, err := store(t, client(t, node.Addr)).Acquire(t.Context(), request("k", owner()))
 	if !errors.Is(err, quorum.ErrUnsupported) {

@@ -68,7 +68,13 @@ var (
 )
 
 // New returns a store that uses client. All clients of the quorum must use the same name for it.
-// New does no I/O. It rejects a [redis.Ring] with [quorum.ErrUnsupported].
+// New does no I/O.
+//
+// The client may come from [redis.NewClient], [redis.NewFailoverClient] or [redis.NewClusterClient].
+// New rejects a [redis.Ring], a [redis.AutoPipeliner] and a client from
+// [redis.NewFailoverClusterClient] with an error that matches [quorum.ErrUnsupported] and names the
+// alternative. [redis.NewUniversalClient] returns the last kind if MasterName is combined with
+// RouteByLatency, RouteRandomly or IsClusterMode.
 //
 // While the application uses every connection of the client's main pool, renewals use its pipeline
 // pool. Give the store a separate client if the application may exhaust that pool too, or if
@@ -86,10 +92,10 @@ func New(name string, client redis.UniversalClient, options ...Option) (*Store, 
 	if v := reflect.ValueOf(client); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, fmt.Errorf("%w: store %s: the client is nil", quorum.ErrInvalidOption, name)
 	}
+	if problem := unsupportedClient(client); problem != "" {
+		return nil, fmt.Errorf("%w: store %s: %s", quorum.ErrUnsupported, name, problem)
+	}
 	switch c := client.(type) {
-	case *redis.Ring:
-		return nil, fmt.Errorf("%w: store %s: a %T shards keys across independent servers; create a separate "+
-			"store for each server", quorum.ErrUnsupported, name, client)
 	case *redis.ClusterClient:
 		s.cluster, s.discovering = c, make(chan struct{}, 1)
 		retries, s.honorsContext = c.Options().MaxRetries > 0, c.Options().ContextTimeoutEnabled // inherited by the node clients

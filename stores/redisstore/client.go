@@ -1,0 +1,36 @@
+package redisstore
+
+import (
+	"reflect"
+	"runtime"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// unsupportedClient returns why the store cannot use a client and what to use instead, or "".
+func unsupportedClient(client redis.UniversalClient) string {
+	switch c := client.(type) {
+	case *redis.Ring:
+		return "a *redis.Ring shards keys across independent servers; create a separate store for each server with redis.NewClient"
+	case *redis.AutoPipeliner:
+		// It also hides which kind of client it wraps, and that client's options.
+		return "a *redis.AutoPipeliner queues commands, so the store cannot bound its requests; " +
+			"pass the underlying client, because the store pipelines its requests itself"
+	case *redis.ClusterClient:
+		if usesSentinel(c) {
+			return "a client from redis.NewFailoverClusterClient presents a Sentinel deployment as a Cluster; " +
+				"give the store a client from redis.NewFailoverClient, or from redis.NewUniversalClient without " +
+				"RouteByLatency, RouteRandomly and IsClusterMode"
+		}
+	}
+	return ""
+}
+
+// usesSentinel reports whether c comes from redis.NewFailoverClusterClient. Its only mark is the
+// function that supplies the slots, and an application may set such a function for a real Cluster
+// too. If go-redis renames the function, the first request fails instead; see [notCluster].
+func usesSentinel(c *redis.ClusterClient) bool {
+	slots := c.Options().ClusterSlots
+	return slots != nil && strings.Contains(runtime.FuncForPC(reflect.ValueOf(slots).Pointer()).Name(), ".NewFailoverClusterClient.")
+}
