@@ -79,5 +79,5 @@ func shareServer(a, b string) bool {
 // DuplicateReason explains why store a, which is the same server as b, does not vote.
 func DuplicateReason(a, b string) string {
 	return fmt.Sprintf("store %q is the same server as %q and does not vote; use separate servers, not databases of one; "+
-		"clones share a system identifier, so give each its own initdb (PostgreSQL) or cluster token (etcd)", a, b)
+		"clones share a system identifier, so give each its own initdb (PostgreSQL), cluster token (etcd) or redisstore.RunID (embedded Redis)", a, b)
 }

@@ -28,9 +28,12 @@ func Prefix(prefix string) Option {
 	}
 }
 
-// RunID sets the run ID of an embedded server that reports none, such as miniredis. It also works
-// with a cluster client. The store detects restarts by the run ID, so use a new one after each
-// start. It must be 1 to 64 letters, digits, dots, dashes or underscores.
+// RunID sets the run ID of an in-process server that reports none. The store detects restarts and
+// duplicate servers by the run ID, so give each server its own, and use a new one after each start.
+// It must be 1 to 64 letters, digits, dots, dashes or underscores.
+//
+// miniredis works without this option. With it, miniredis is treated like a real server: it needs
+// [quorum.Locker.Init], and is quarantined after it loses its data.
 func RunID(id string) Option {
 	return func(s *Store) error {
 		if id == "" || len(id) > 64 || strings.Trim(id, runIDLetters) != "" {

@@ -354,7 +354,7 @@ func (s *Store) prepareScripts(ctx context.Context, tx *redis.Tx, id setID, befo
 		return nil, err
 	}
 	s.server.Store(info)
-	inherits := info.major < 7 && s.runID == "" && info.runID != unknownRunID // otherwise INFO has no run ID to compare
+	inherits := info.major < 7 && !info.embedded && info.runID != unknownRunID // otherwise INFO has no run ID to compare
 	scripts := newScripts(id, info.runID, s.guard, s.cluster != nil, info.major >= 7, inherits)
 	scripts.scheduleAddressCheck(0)
 	scripts.replicationID = info.replicationID
@@ -371,7 +371,7 @@ func (s *Store) prepareScripts(ctx context.Context, tx *redis.Tx, id setID, befo
 	if err == nil && promoted {
 		err = s.quarantineAll(ctx, tx, scripts.sha[raise].(string))
 	}
-	if err == nil && s.durable && s.guard && s.runID == "" {
+	if err == nil && s.durable && s.guard && !info.embedded {
 		err = s.updateDurability(ctx, tx, scripts, info.durability)
 	}
 	return scripts, err

@@ -15,6 +15,7 @@ import (
 // serverInfo is what a server reports about itself. Fields that it hides are zero.
 type serverInfo struct {
 	runID          string // changes with every start of the process
+	embedded       bool   // runID does not come from the server; see embeddedInfo
 	replicationID  string // changes when a replica is promoted
 	mode           string // standalone, cluster or sentinel
 	major          int    // major version
@@ -34,7 +35,7 @@ const unknownRunID = "unknown"
 // readServerInfo queries the server, normally in one round trip.
 func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, error) {
 	if s.runID != "" {
-		return &serverInfo{runID: s.runID, evictionPolicy: noEviction}, nil
+		return embeddedInfo(s.runID), nil
 	}
 	pipe := tx.Pipeline()
 	server, replication, memory := pipe.Info(ctx, "server"), pipe.Info(ctx, "replication"), pipe.Info(ctx, "memory")
@@ -42,6 +43,9 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	checkSplit := s.split.queue(ctx, pipe)
 	_, err := pipe.Exec(ctx)
 	checkSplit(server.Val())
+	if isMiniredis(server.Err()) {
+		return embeddedInfo(miniredisRunID), nil
+	}
 	if responded(err) && server.Val() != "" { // the other queries may be rejected
 		err = cmp.Or(replication.Err(), memory.Err())
 	}
@@ -97,7 +101,7 @@ func (s *Store) checkServer(info *serverInfo) error {
 		problem = inCluster
 	case info.runID == unknownRunID && s.guard:
 		problem = "INFO has no run_id, so restarts cannot be detected; use another server, or accept two holders after a restart " +
-			"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go)"
+			"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go); for an in-process test server, use redisstore.RunID"
 	case evicts && info.evictionPolicy != "":
 		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; " + remedy
 	case evicts && info.evictedKeys > 0:

@@ -40,8 +40,10 @@ end
 -- held. Only successful scripts grant votes, and the statistics do not yet include the running
 -- script. Votes from before the server's start must have expired. The minimum uptime of ten minutes
 -- allows for a clock adjustment after the start, and an uptime above a year indicates that the
--- clock was wrong at the start.
+-- clock was wrong at the start. miniredis can prove nothing, but it serves only tests, which expect
+-- an empty server to be usable; see miniredis.go.
 local function never_voted()
+  if RUN_ID == 'test:miniredis' then return not CLUSTER end
   local ran, info = ran_for(0)
   if ran < max(MAX_TTL, 600000000) or ran > 31536000000000 then return false end
   for _, command in ipairs({'eval', 'evalsha', 'fcall', 'eval_ro', 'evalsha_ro', 'fcall_ro'}) do
