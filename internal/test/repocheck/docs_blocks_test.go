@@ -78,12 +78,16 @@ func (b *block) mark(comment string) error {
 	switch kind {
 	case "vet only":
 		b.vetOnly = why
+	case "include":
+		text, err := os.ReadFile(why)
+		b.hidden = append(b.hidden, string(text))
+		return err
 	case "initialized":
 		b.initialized = true
 	case "skip":
 		b.skip = why
 	default:
-		return fmt.Errorf("unknown doctest directive %q: use hidden, vet only, initialized or skip", kind)
+		return fmt.Errorf("unknown doctest directive %q: use hidden, include, vet only, initialized or skip", kind)
 	}
 	return nil
 }
@@ -97,14 +101,14 @@ var imports = map[string]string{
 	"consulstore": rootModule + "/stores/consulstore", "api": "github.com/hashicorp/consul/api",
 	"sqlitestore": rootModule + "/stores/sqlitestore",
 	"redsync":     "github.com/go-redsync/redsync/v4", "goredis": "github.com/go-redsync/redsync/v4/redis/goredis/v9",
-	"redis":       "github.com/redis/go-redis/v9",
+	"redis": "github.com/redis/go-redis/v9", "miniredis": "github.com/alicebob/miniredis/v2",
 	"watermillmw": rootModule + "/mw/watermillmw", "watermill": "github.com/ThreeDotsLabs/watermill", "message": "github.com/ThreeDotsLabs/watermill/message",
 	"gocronmw": rootModule + "/mw/gocronmw", "gocron": "github.com/go-co-op/gocron/v2", "cronmw": rootModule + "/mw/cronmw", "cron": "github.com/robfig/cron/v3",
 	"promlocks": rootModule + "/observe/promlocks", "otellocks": rootModule + "/observe/otellocks", "expvarlocks": rootModule + "/observe/expvarlocks",
 	"prometheus": "github.com/prometheus/client_golang/prometheus",
 	"atomic":     "sync/atomic", "context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "httptest": "net/http/httptest", "log": "log",
 	"os": "os", "slog": "log/slog", "sql": "database/sql", "strings": "strings", "sync": "sync", "synctest": "testing/synctest",
-	"testing": "testing", "time": "time",
+	"strconv": "strconv", "syscall": "syscall", "testing": "testing", "time": "time",
 }
 
 // program turns a Go block into a source file. It returns the file's name and text, and how to

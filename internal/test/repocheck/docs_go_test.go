@@ -27,6 +27,7 @@ import (
 //	<!-- doctest: hidden                prepends declarations or statements
 //	...
 //	-->
+//	<!-- doctest: include: FILE -->        like hidden, for long code that is kept in a file
 //	<!-- doctest: vet only: REASON -->     vets the block without running it
 //	<!-- doctest: initialized: REASON -->  runs quorum init on its Redis DSNs first
 //	<!-- doctest: skip: REASON -->         skips the block; also applies to shell blocks
