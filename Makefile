@@ -25,10 +25,10 @@ check: ## run gofmt, go vet, staticcheck and the repository's own rules
 	"$$(GOWORK=off go -C internal/test/tools tool -n staticcheck)" $(all)
 	go test -run '^TestRules' ./internal/test/repocheck
 
-test: ## run the unit, property and simulation tests; needs only Go
+test: ## run the unit, property and simulation tests; needs no servers; PACKAGES=./internal/core selects some
 	@scripts/test unit $(PACKAGES)
 
-test-integration: ## install and test real servers; STORE=redis|postgres|etcd|consul|kubernetes selects one
+test-integration: ## test real servers, docs, examples, installation and earlier releases; STORE=redis|postgres|etcd|consul|kubernetes tests one store
 	@scripts/test integration $(STORE)
 
 test-matrix: ## test other Redis, Valkey, PostgreSQL and etcd versions; needs micromamba; VERSIONS=redis-8 selects one
@@ -37,7 +37,7 @@ test-matrix: ## test other Redis, Valkey, PostgreSQL and etcd versions; needs mi
 soak: ## run all tests at full size, which takes an hour or two
 	@scripts/test soak
 
-race: ## run the race detector on the root module and the Redis store, or on STORE
+race: ## run the race detector on the root module, the simulation and the Redis store, or only on STORE
 	@scripts/test race $(STORE)
 
 sim: ## simulate the whole library for SIM_TIME (10m) from a seed that SEED selects, or run the first SEEDS seeds
@@ -46,7 +46,7 @@ sim: ## simulate the whole library for SIM_TIME (10m) from a seed that SEED sele
 sim-protocol: ## run the protocol simulator verbosely; QUORUM_SIM_SEED and QUORUM_SIM_SEEDS select the seeds
 	go test -timeout 10m -v ./internal/sim/...
 
-torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); TTL=3s,6s repeats an inconclusive run
+torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); STORES=redis|mixed|etcd|consul selects a setup; TTL=3s,6s repeats an inconclusive run
 	@scripts/servers git $(or $(filter etcd consul,$(STORES)),cc redis $(if $(filter redis,$(STORES)),,postgres etcd consul))
 	QUORUM_INTEGRATION=1 QUORUM_TORTURE=$(TIME) QUORUM_TORTURE_SEED=$(SEED) QUORUM_TORTURE_TTL=$(TTL) \
 		go test -vet=off -count=1 -timeout 0 -v -run '^TestTorture$$/$(STORES)' ./internal/test/mixed/torture

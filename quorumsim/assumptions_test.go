@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
+//suite:race skip (single-threaded)
+
 // These tests show that each assumption in docs/safety.md is necessary. Each simulation passes
 // while the assumption holds, and violates a guarantee when it does not.
 

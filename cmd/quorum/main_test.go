@@ -23,6 +23,9 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
+//suite:unit first
+//suite:integration first
+
 // binary is the path of the CLI, which testMain builds.
 var binary string
 

@@ -8,6 +8,9 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+//suite:unit alone
+//suite:race skip (single-threaded)
+
 const ms = time.Millisecond
 
 func at(d time.Duration) clock.Instant { return clock.Instant(d) }

@@ -8,6 +8,8 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+//suite:race skip (single-threaded)
+
 const (
 	ttl    = 10 * time.Second
 	maxTTL = time.Minute

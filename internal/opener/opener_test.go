@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorum/internal/opener"
 )
 
+//suite:race skip (single-threaded)
+
 func parse(t *testing.T, dsn string) *url.URL {
 	t.Helper()
 	u, err := url.Parse(dsn)

@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+//suite:race skip (single-threaded)
+
 var limits = quorum.Limits{MinTTL: 10 * time.Millisecond}
 
 // valid returns a request that is valid for every verb, after applying change.

@@ -12,6 +12,8 @@ import (
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
+//suite:race skip (single-threaded)
+
 // The run of every seed can be described and drawn.
 func TestRandomRunsRenderDeterministically(t *testing.T) {
 	for seed := range uint64(20) {

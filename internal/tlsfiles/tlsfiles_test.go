@@ -19,6 +19,8 @@ import (
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
 
+//suite:race skip (single-threaded)
+
 // write creates a file with one PEM block and returns its path.
 func write(t *testing.T, kind string, der []byte, err error) string {
 	t.Helper()

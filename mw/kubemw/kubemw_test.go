@@ -19,6 +19,8 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
+//suite:unit skip (its dependencies take minutes to compile)
+
 // term is a period in which a replica was the leader.
 type term struct {
 	who        string

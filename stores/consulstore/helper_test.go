@@ -16,6 +16,10 @@ import (
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
+//suite:integration first
+//suite:store names consul
+//suite:store needs consul
+
 // minTTL is the minimum TTL of most test servers. A vote with this TTL expires after 2 s.
 const minTTL = time.Second
 

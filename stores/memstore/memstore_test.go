@@ -17,6 +17,9 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
+//suite:unit alone
+//suite:race first
+
 const maxTTL = time.Minute
 
 func request(key string, id byte) quorum.Request {

@@ -66,6 +66,7 @@ func awaitWithout(t *testing.T, nodes []*testserver.RedisNode, gone *testserver.
 	}
 }
 
+//suite:test sequential
 func TestConformanceRedisCluster(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.RedisCluster(t, 3, 0)

@@ -79,6 +79,8 @@ func documentedRules(t *testing.T) (rules []string) {
 
 // TestConformanceRestarts runs the suite on a server whose clock the checks move, and which
 // they restart. Each check has its own prefix.
+//
+//suite:test sequential
 func TestConformanceRestarts(t *testing.T) {
 	t.Parallel()
 	node, clock := stoppedRedis(t)
@@ -100,6 +102,7 @@ func TestConformanceRestarts(t *testing.T) {
 	})
 }
 
+//suite:test sequential
 func TestScriptsAgreeWithTheModel(t *testing.T) {
 	t.Parallel()
 	node, clock := stoppedRedis(t)

@@ -16,6 +16,8 @@ import (
 	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
+//suite:unit first
+
 // All requests in these tests use this MaxTTL and fingerprint.
 const (
 	maxTTL = time.Minute

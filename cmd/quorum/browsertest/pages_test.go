@@ -20,6 +20,8 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
+//suite:unit skip (its dependencies take minutes to compile)
+
 // buildCommand builds the quorum executable and returns its path.
 func buildCommand(t *testing.T) string {
 	t.Helper()

@@ -8,6 +8,9 @@ import (
 	"github.com/quorumlock/quorum/internal/soak"
 )
 
+//suite:unit first
+//suite:race first
+
 // TestMain shortens the property tests for `make test`. The -rapid.checks flag overrides that.
 func TestMain(m *testing.M) {
 	checks := flag.Lookup("rapid.checks").Value

@@ -673,6 +673,8 @@ func TestMisconfiguredWaiterDoesNotBlockOthers(t *testing.T) {
 
 // While the lock is held, waiters send few requests, even if the holder lacks a vote that they
 // could take.
+//
+//suite:test shortened
 func TestWaitersDoNotStormTheStores(t *testing.T) {
 	for name, limits := range map[string]func(i int, l *quorum.Limits){
 		"one store without a queue": func(i int, l *quorum.Limits) { l.Queues = i > 0 },

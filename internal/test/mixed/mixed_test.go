@@ -14,6 +14,8 @@ import (
 	"github.com/quorumlock/quorum/internal/soak"
 )
 
+//suite:integration first
+
 // TestMixedQuorums runs the acceptance suite on quorums with different kinds of store.
 func TestMixedQuorums(t *testing.T) {
 	t.Parallel()

@@ -12,6 +12,9 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
+//suite:integration first
+//suite:race skip (it only supports tests)
+
 // shared is a temporary directory that is removed after all tests have run.
 var shared string
 

@@ -21,6 +21,9 @@ import (
 	"github.com/quorumlock/quorum/internal/soak"
 )
 
+//suite:unit first
+//suite:race with -cpu 2 -seeds 100
+
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	seedLabel = flag.String("seed-from", "", "derive the first seed from this `text`, such as a commit hash")

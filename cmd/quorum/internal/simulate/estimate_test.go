@@ -8,6 +8,8 @@ import (
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
+//suite:unit alone
+
 // sizeOf returns the job for a single configuration.
 func sizeOf(t *testing.T, n faultLoad, stores int, ttl time.Duration) *job {
 	t.Helper()
