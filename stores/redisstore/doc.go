@@ -44,6 +44,8 @@
 //
 // To be warned about clients that disagree about [VoteAfterRestart], also allow the key pattern
 // of the other prefix's record: {quorum-unguarded}:record, or {quorum}:record with that option.
+// On a Cluster, the check reads only the record of the first partition, which clients use when
+// they start, so it can miss a client that has been running for longer.
 //
 // [WaitReplicas] also needs +wait, and [Durable] needs +config|get. A Cluster needs
 // +cluster|slots and the patterns ~{quorum:* and &{quorum:*. Anyone who can read the keys or
@@ -56,6 +58,9 @@
 // tombstone for every release. Set ContextTimeoutEnabled, or an unresponsive server delays
 // requests and failover by ReadTimeout. [QuietDialer] keeps go-redis from logging failed dials;
 // it logs Sentinel lookups regardless, unless you call [redis.SetLogger].
+//
+// [New] lists the kinds of go-redis client that it accepts. A program that uses another library,
+// such as rueidis, valkey-go or redigo, can keep it and open the store from a DSN.
 //
 // The store tests idle connections after ten seconds without traffic or after a timeout. It
 // closes them when the server is demoted or replaced or loses its scripts, so that requests
@@ -119,6 +124,12 @@
 // A failover must demote, stop or disconnect the previous primary. While two primaries accept
 // writes, each can grant the store's vote to its own clients. [WaitReplicas] prevents that for
 // a primary that has lost its replicas, and makes a failover lose fewer votes.
+//
+// # miniredis
+//
+// The store recognizes miniredis, which needs no options. An empty miniredis counts as a server
+// that was never used, so tests need not call Init, even after FlushAll. This forgoes the
+// protection against the loss of all data; set [RunID] to keep it.
 //
 // # Redis Cluster
 //

@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
-// Every Go block in README.md and docs/ is turned into a program, vetted and run:
+// Every Go block in README.md and docs/, and the example in the package overview, is turned into a
+// program, vetted and run:
 //
 //   - A block that starts with a package clause is a complete file.
 //   - A block of declarations gets a package clause and imports. It runs under go test if it
@@ -43,7 +44,7 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 	var jobs []job
 	var imports, cases string // one program runs all blocks, because linking takes longer than running
 	files := map[string]string{}
-	for _, b := range pages(t) {
+	for _, b := range append(pages(t), overview(t)) {
 		if b.language != "go" {
 			continue
 		}
@@ -56,7 +57,7 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 			t.Errorf("%v: %v", b, err)
 			continue
 		}
-		dir := fmt.Sprintf("%s_line%d", strings.NewReplacer("/", "_", "-", "_", ".md", "").Replace(b.file), b.line)
+		dir := fmt.Sprintf("%s_line%d", strings.NewReplacer("/", "_", "-", "_", ".md", "", ".go", "").Replace(b.file), b.line)
 		if how == "run" {
 			text = strings.NewReplacer("package main\n", "package page\n", "func main()", "func Main()").Replace(text)
 			imports += fmt.Sprintf("import %s \"example.com/pages/%[1]s\"\n", dir)
@@ -97,6 +98,23 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 				t.Errorf("output:\n%s\nwant:\n%s", out, want)
 			}
 		})
+	}
+}
+
+// overview returns the example in the documentation of package quorum.
+func overview(t *testing.T) block {
+	t.Helper()
+	text, err := os.ReadFile("doc.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	example := regexp.MustCompile(`(?m)^//\t.*\n(//(\t.*)?\n)*`).Find(text)
+	if example == nil {
+		t.Fatal("doc.go has no example")
+	}
+	return block{
+		file: "doc.go", line: 1, language: "go", code: regexp.MustCompile(`(?m)^//`).ReplaceAllString(string(example), ""),
+		hidden: []string{`func writeReport(ctx context.Context, _ int64) error { return quorum.Held(ctx, "report") }`},
 	}
 }
 

@@ -78,6 +78,18 @@ func TestFeatureComparisonCitesTests(t *testing.T) {
 	}
 }
 
+// The workspace requires the highest Go version of all modules.
+func TestReadmeStatesTheRequiredGoVersion(t *testing.T) {
+	work, err := os.ReadFile("go.work")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := "Go " + string(regexp.MustCompile(`(?m)^go (\S+)`).FindSubmatch(work)[1])
+	if got := regexp.MustCompile(`Go \d+(\.\d+)+`).FindAllString(prose(t)["README.md"], -1); len(got) != 1 || got[0] != want {
+		t.Errorf("README.md mentions %q, want only %q", got, want)
+	}
+}
+
 // Links within the repository must resolve.
 func TestLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)]+)\)`)
