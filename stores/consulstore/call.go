@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/modelstore"
@@ -28,9 +27,7 @@ type call struct {
 	cached    bool          // the snapshot was remembered, not read
 	predicted *snapshot     // the expected state of the key, until a read has checked it
 	handsOver bool          // the release also writes the queue
-	pins      bool          // the release may omit the witness and pin its session
 	takesOver bool          // the snapshot is that of a handover
-	rejoinAt  clock.Instant // the end of the head start of this client's successor
 	inboxWake wakeKey       // the wake key that was written with the owner's entry in the inbox
 	conflicts int           // transactions that failed because the snapshot was out of date
 	slowest   time.Duration // of those transactions
@@ -118,7 +115,6 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 		c.predictor.score(c.predicted, snap)
 		c.predicted = nil
 	}
-	c.discardRestored(snap)
 	p, err := c.plan(ctx, snap, key, decide)
 	switch {
 	case err != nil:
@@ -134,23 +130,16 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 	if c.hooks.afterRead != nil {
 		c.hooks.afterRead()
 	}
-	if err := c.yieldToSuccessor(ctx, p); err != nil {
-		return false, nil, c.Fail(err)
-	}
 	began := time.Now()
 	applied, err := c.commit(ctx, p)
 	if err != nil {
 		return false, nil, c.uncertain(key, err)
 	}
-	took := time.Since(began)
 	if !applied {
-		done, err = c.backOff(ctx, p, took)
+		done, err = c.backOff(ctx, p, time.Since(began))
 		return done, nil, err
 	}
 	c.MayHaveEffect = true
-	if c.handsOver {
-		c.giveHeadStart(took)
-	}
 	if p.inboxWake != "" {
 		if next, err = c.afterInbox(p); err != nil {
 			return false, nil, c.Fail(err)
@@ -191,7 +180,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 		return snap, nil
 	}
 	if c.Verb == request.Release && known && !c.Request.Entomb {
-		c.cached, c.handsOver, c.pins = true, c.canHandOver(own), own.canPin(key)
+		c.cached, c.handsOver = true, c.canHandOver(own)
 		return own.snap, nil
 	}
 	if c.Verb == request.Acquire {
@@ -210,7 +199,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 		c.MayHaveEffect = true
 		prepare = func() error { return c.renewOwn(ctx, own.session) }
 	case c.Verb == request.Acquire && !c.waitsBehindOthers() || c.Verb == request.Extend:
-		prepare = func() (err error) { c.unused, err = c.obtain(ctx, c.Request.TTL, key); return err }
+		prepare = func() (err error) { c.unused, err = c.obtain(ctx, c.Request.TTL); return err }
 	default:
 		return c.read(ctx, key)
 	}
@@ -342,7 +331,7 @@ func (c *call) remember(key string, p *plan) {
 		// The session of a vote that was certainly released can hold another one.
 		own, ok := c.forget(key, c.Request.Owner)
 		if ok && c.Verb == request.Release && p.writes() && !c.Request.Entomb {
-			c.keepSpare(own.session.afterRelease(key, p.kind == unwitnessedTxn))
+			c.keepSpare(own.session)
 		}
 	}
 	switch {
@@ -358,7 +347,7 @@ func (c *call) remember(key string, p *plan) {
 	case c.Verb == request.Release && p.readsQueue && len(after.queue) > 0:
 		c.afterRelease = after
 	case c.Verb == request.Release && p.writes():
-		c.predictor.record(releasedKey{key, after, c.clock.Now(), c.rejoinAt})
+		c.predictor.record(releasedKey{key, after, c.clock.Now()})
 	}
 	if !c.cached || after.sweepIndex != p.before.sweepIndex {
 		c.sweepIfDue(&after.header)

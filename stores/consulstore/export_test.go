@@ -58,8 +58,6 @@ func LockDir(name string) string { return lockDir(name) }
 // Queues enables or disables wait queues.
 func (s *Store) Queues(on bool) { s.remote.Limits.Queues = on }
 
-const PinStreak = pinStreak
-
 // CleanTexts starts deleting expired values.
 func CleanTexts(s *Store) { valueServer{s}.CleanTexts() }
 

@@ -1,7 +1,6 @@
 package consulstore
 
 import (
-	"context"
 	"encoding/json"
 	"strings"
 	"time"
@@ -89,27 +88,4 @@ func (c *call) handedOver(key string) *snapshot {
 func (c *call) checkHandover(p *plan) {
 	p.ops = append(p.ops, c.checkIndex(wakeKeysDir(c.Request.Key)+c.clientID, p.before.countIndex))
 	p.needsHeader = true
-}
-
-// maxHeadStart bounds the delay that a slow release adds to the client's next request.
-const maxHeadStart = 5 * time.Millisecond
-
-// giveHeadStart sets rejoinAt to the time by which the successor's transaction should have reached
-// the server. took is the duration of the release; in benchmarks, a longer wait than half of it
-// gained nothing. The predictor passes rejoinAt to this client's next acquisition of the key.
-func (c *call) giveHeadStart(took time.Duration) {
-	c.rejoinAt = c.clock.Now().Add(min(took/2, maxHeadStart))
-}
-
-// yieldToSuccessor waits until rejoinAt if p joins a long queue through the inbox. Consul writes its
-// Raft log sequentially, so a join that arrived first would delay the successor's acquisition by one
-// fsync. p already contains the ticket, so the wait does not change the client's position.
-func (c *call) yieldToSuccessor(ctx context.Context, p *plan) error {
-	if p.inboxWake == "" {
-		return nil
-	}
-	if left := c.rejoinAt.Sub(c.clock.Now()); left > 0 {
-		return sleep(ctx, left)
-	}
-	return nil
 }

@@ -82,9 +82,6 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 		if p.dir = lockDir(key); p.own == nil {
 			p.kind = minorTxn
 		}
-		if c.pins && c.cached {
-			p.kind = unwitnessedTxn
-		}
 	}
 	return p, nil
 }
@@ -205,7 +202,7 @@ func (c *call) planVote(ctx context.Context, p *plan, dir string, v *model.Vote,
 	if c.unused == nil || c.unused.ttl < ttl {
 		c.keepSpare(c.unused)
 		var err error
-		if c.unused, err = c.obtain(ctx, ttl, c.Request.Key); err != nil {
+		if c.unused, err = c.obtain(ctx, ttl); err != nil {
 			return nil, err
 		}
 	}
@@ -275,7 +272,7 @@ func (c *call) needQuarantineSession(ctx context.Context) (err error) {
 	if c.Request.MaxTTL < c.remote.Limits.MinTTL { // a session with a TTL of 0 would never expire
 		return fmt.Errorf("%w: MaxTTL %v is below the store's minimum TTL of %v", quorum.ErrInvalidTTL, c.Request.MaxTTL, c.remote.Limits.MinTTL)
 	}
-	c.quarantineSession, err = c.obtain(ctx, c.Request.MaxTTL, "")
+	c.quarantineSession, err = c.obtain(ctx, c.Request.MaxTTL)
 	return err
 }
 
@@ -356,7 +353,7 @@ func (c *call) returnMarkSessions() {
 }
 
 func (c *call) lockMark(ctx context.Context, dir string, ttl time.Duration, value any) (*api.TxnOp, error) {
-	s, err := c.obtain(ctx, max(min(ttl, sessionMax), c.remote.Limits.MinTTL), "")
+	s, err := c.obtain(ctx, max(min(ttl, sessionMax), c.remote.Limits.MinTTL))
 	if err != nil {
 		return nil, err
 	}

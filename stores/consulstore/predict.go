@@ -18,10 +18,9 @@ type predictor struct {
 
 // releasedKey is the state in which this client's latest release left a key.
 type releasedKey struct {
-	key      string
-	snap     *snapshot
-	at       clock.Instant
-	rejoinAt clock.Instant // zero unless the release was a handover
+	key  string
+	snap *snapshot
+	at   clock.Instant
 }
 
 // record remembers the state after a release, unless it contains something that can expire:
@@ -50,7 +49,6 @@ func (c *call) predict(key string) *snapshot {
 	if last.snap.hasAnchor(last.snap.queue) && c.clock.Now().Sub(last.at) >= handoverAge {
 		return nil
 	}
-	c.rejoinAt = last.rejoinAt
 	snap := *last.snap
 	snap.ages = c.queues.Ages(key, c.monotonic())
 	return &snap

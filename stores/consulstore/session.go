@@ -25,10 +25,6 @@ type session struct {
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
 	generation int
 	onAgent    bool // it belongs to the agent's node; see node.go
-
-	key    string // of the vote that was released last
-	streak int    // the number of consecutive votes on key that were released
-	pinned bool   // the session may be reused only for key; see pin.go
 }
 
 // lockDelay is how long Consul blocks a key after the session that held it has ended. The value is
@@ -110,10 +106,8 @@ func (s *Store) keepSpare(of *session) {
 	s.spares.free = append(s.spares.free, of)
 }
 
-// takeSpare returns the most recently used spare session with exactly this TTL, or nil. key is
-// the lock on which the session will vote, or empty if it has another purpose. A pinned session is
-// returned only for its own key.
-func (s *Store) takeSpare(ttl time.Duration, key string) *session {
+// takeSpare returns the most recently used spare session with exactly this TTL, or nil.
+func (s *Store) takeSpare(ttl time.Duration) *session {
 	now, generation := s.clock.Now(), s.history.checkpoint().generation
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
@@ -121,7 +115,7 @@ func (s *Store) takeSpare(ttl time.Duration, key string) *session {
 		return now.Sub(of.renewed) >= of.ttl || of.generation != generation || s.misplaced(of)
 	})
 	for i, of := range slices.Backward(s.spares.free) {
-		if of.ttl == ttl && (!of.pinned || of.key == key) {
+		if of.ttl == ttl {
 			s.spares.free = slices.Delete(s.spares.free, i, i+1)
 			return of
 		}
@@ -129,10 +123,9 @@ func (s *Store) takeSpare(ttl time.Duration, key string) *session {
 	return nil
 }
 
-// obtain returns a spare or new session that lasts for at least ttl from now. key is as for
-// [Store.takeSpare].
-func (s *Store) obtain(ctx context.Context, ttl time.Duration, key string) (*session, error) {
-	if of := s.takeSpare(ttl, key); of != nil {
+// obtain returns a spare or new session that lasts for at least ttl from now.
+func (s *Store) obtain(ctx context.Context, ttl time.Duration) (*session, error) {
+	if of := s.takeSpare(ttl); of != nil {
 		if s.clock.Now().Sub(of.renewed) < padding(ttl)*9/10 { // the rest allows for clock drift
 			return of, nil
 		}
@@ -144,8 +137,8 @@ func (s *Store) obtain(ctx context.Context, ttl time.Duration, key string) (*ses
 	return s.create(ctx, ttl)
 }
 
-// renewSpare renews the most recently used spare session that is not pinned, so that the waiter
-// that is next in line need not do so during its turn. On failure, that waiter creates a session.
+// renewSpare renews the most recently used spare session, so that the waiter that is next in line
+// need not do so during its turn. On failure, that waiter creates a session.
 func (s *Store) renewSpare(ctx context.Context) {
 	var ttl time.Duration
 	s.spares.mu.Lock()
@@ -156,7 +149,7 @@ func (s *Store) renewSpare(ctx context.Context) {
 	if padding(ttl) == 0 {
 		return
 	}
-	of := s.takeSpare(ttl, "")
+	of := s.takeSpare(ttl)
 	if of != nil && s.clock.Now().Sub(of.renewed) > padding(ttl)/2 {
 		ctx, cancel := context.WithTimeout(ctx, queryGrace)
 		defer cancel()

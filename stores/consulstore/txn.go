@@ -2,8 +2,10 @@ package consulstore
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -29,10 +31,9 @@ const (
 type txnKind uint8
 
 const (
-	readTxn        txnKind = iota
-	unwitnessedTxn         // a release that writes no witness key; see pin.go
-	minorTxn               // writes a witness key; losing it cannot break a guarantee
-	criticalTxn            // also writes lastKey
+	readTxn     txnKind = iota
+	minorTxn            // writes a witness key; losing it cannot break a guarantee
+	criticalTxn         // also writes lastKey
 )
 
 // txn is an atomic group of operations. Several may share one Consul transaction.
@@ -128,6 +129,24 @@ func (s *Store) execute(ctx context.Context, txns ...*txn) error {
 	return nil
 }
 
+// send executes one Consul transaction. If the server rolls it back, send returns false and a
+// response that lists the failed operations.
+//
+// A write is a raw request, because [api.Txn] discards the status of an error response. Only that
+// status distinguishes a rate limit, which had no effect, from the failure of a proxy.
+func (s *Store) send(ctx context.Context, kind txnKind, ops api.TxnOps) (applied bool, response *api.TxnResponse, err error) {
+	if kind == readTxn { // a raw request cannot ask for a consistent read
+		applied, response, _, err = s.client.Txn().Txn(ops, s.query(ctx))
+		return applied, response, err
+	}
+	response = new(api.TxnResponse)
+	_, err = s.client.Raw().Write("/v1/txn", ops, response, s.writeOptions(ctx))
+	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusConflict {
+		return false, response, json.Unmarshal([]byte(status.Body), response)
+	}
+	return err == nil, response, err
+}
+
 // merged is one Consul transaction.
 type merged struct {
 	txns   []*txn
@@ -162,7 +181,7 @@ func (s *Store) merge(txns []*txn) *merged {
 		m.kind = max(m.kind, t.kind)
 	}
 	slot := s.nextSlot(m.known)
-	if m.kind >= minorTxn {
+	if m.kind != readTxn {
 		m.add(txns, s.touch(witnessKey(slot), slot))
 	}
 	if m.kind == criticalTxn {
@@ -217,7 +236,7 @@ func (s *Store) distribute(m *merged, results api.TxnResults) error {
 	if m.kind == criticalTxn {
 		s.history.advanceLast(written)
 	}
-	if m.kind >= minorTxn {
+	if m.kind != readTxn {
 		s.history.advanceWitness(s.nextSlot(m.known), written)
 	}
 	return nil
