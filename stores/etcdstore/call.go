@@ -28,6 +28,7 @@ type call struct {
 	mayHaveEffect bool  // a transaction or a renewal may have been executed
 	joined        bool  // the call has written the owner's queue entry
 	released      *plan // the release, if it has committed and the call continues
+	maybeReleased bool  // a stray copy of the release may have committed
 }
 
 // run executes the call and returns its decision.
@@ -39,6 +40,7 @@ func (c *call) run(ctx context.Context) (*plan, error) {
 	case err != nil:
 		return nil, c.failed(explain(err))
 	}
+	c.accountForStrays(p)
 	return p, nil
 }
 
@@ -166,7 +168,10 @@ func (c *call) commit(ctx context.Context, p *plan, known checkpoint) (next *sna
 		return nil, false, err
 	}
 	sent := time.Now()
-	reply, renewal, err := c.send(ctx, p, leases)
+	reply, stray, renewal, err := c.send(ctx, p, leases)
+	if stray && err == nil {
+		c.noteStray(p, leases, reply)
+	}
 	switch {
 	case errors.Is(err, rpctypes.ErrLeaseNotFound):
 		c.mayHaveEffect = true
@@ -176,8 +181,10 @@ func (c *call) commit(ctx context.Context, p *plan, known checkpoint) (next *sna
 	case rejected(err):
 		c.returnLease(p, leases.vote)
 		return nil, false, err
-	case err == nil && !reply.Succeeded:
-		c.returnLease(p, leases.vote)
+	case err == nil && !reply.Succeeded && !(stray && wroteRecord(p, leases, reply)):
+		if !stray {
+			c.returnLease(p, leases.vote)
+		}
 		if len(reply.Responses) > 0 { // see sendTxn and transactBatched
 			next, err = c.parse(c.req.Key, reply)
 		}
@@ -203,7 +210,7 @@ func (c *call) commit(ctx context.Context, p *plan, known checkpoint) (next *sna
 		// A read would have detected the loss and granted nothing. The vote would keep
 		// the rightful holder from repairing its lease.
 		vote := &mvccpb.KeyValue{Key: []byte(c.lockPrefix(c.req.Key) + p.leaf), ModRevision: reply.Header.Revision}
-		_, err = c.transact(ctx, txn{then: []clientv3.Op{deleteUnchanged(vote)}})
+		_, err = c.transactRepeatedly(ctx, txn{then: []clientv3.Op{deleteUnchanged(vote)}})
 		return nil, false, err
 	case p.joins():
 		next, done, err = c.afterJoin(p, reply)
@@ -277,14 +284,14 @@ func (c *call) returnLease(p *plan, l lease) {
 // send sends the transaction and renews the vote's lease concurrently. Both must
 // succeed: for up to half a second after a lease expires, transactions still see its
 // keys and only the renewal fails.
-func (c *call) send(ctx context.Context, p *plan, l planLeases) (reply *clientv3.TxnResponse, renewal, err error) {
+func (c *call) send(ctx context.Context, p *plan, l planLeases) (reply *clientv3.TxnResponse, stray bool, renewal, err error) {
 	renew := l.vote.id
 	if l.vote.fresh {
 		renew = p.oldLease
 	}
 	if renew == 0 {
-		reply, err = c.sendTxn(ctx, p, l)
-		return reply, nil, err
+		reply, stray, err = c.sendTxn(ctx, p, l)
+		return reply, stray, nil, err
 	}
 	both, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -293,20 +300,20 @@ func (c *call) send(ctx context.Context, p *plan, l planLeases) (reply *clientv3
 		defer close(renewed)
 		renewal = c.renewLease(both, renew)
 	}()
-	reply, err = c.sendTxn(ctx, p, l)
+	reply, stray, err = c.sendTxn(ctx, p, l)
 	if err != nil || !reply.Succeeded {
 		cancel(errUnneeded)
 	}
 	<-renewed
-	return reply, renewal, err
+	return reply, stray, renewal, err
 }
 
-// sendTxn sends the transaction of a plan. These are not batched:
+// sendTxn sends the transaction of a plan. stray is as for [hedge]. These are not batched:
 //
 //   - reads, because etcd sends every nested transaction through Raft;
 //   - writes of the record, which the other transactions compare;
 //   - requests of readers, which would queue up, since a batch holds each lock once.
-func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (*clientv3.TxnResponse, error) {
+func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (reply *clientv3.TxnResponse, stray bool, err error) {
 	writes := c.writes(p, l)
 	t := txn{compares: c.compares(p), then: append(writes, c.readsAfter(p)...)}
 	// On an uncontended lock, conflicts are too rare to justify the else branch, which enlarges the
@@ -315,23 +322,17 @@ func (c *call) sendTxn(ctx context.Context, p *plan, l planLeases) (*clientv3.Tx
 	if !p.before.uncontended || len(writes) == 0 {
 		t.otherwise = c.reads(p.req.Key)
 	}
-	batched := len(writes) > 0 && p.record == nil && p.req.Mode != core.Shared
-	send := func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		if batched {
+	if len(writes) == 0 {
+		reply, err = c.transact(ctx, t)
+		return reply, false, err
+	}
+	return hedge(ctx, c.Store, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		if p.record == nil && p.req.Mode != core.Shared {
 			return c.transactBatched(ctx, c.id.key, t)
 		}
 		return c.transact(ctx, t)
-	}
-	if p.commitsAtMostOnce() {
-		return hedge(ctx, c.Store, func(reply *clientv3.TxnResponse) bool { return reply.Succeeded }, send)
-	}
-	return send(ctx)
+	})
 }
-
-// commitsAtMostOnce reports whether the transaction of p invalidates its own compares for good, so that
-// a delayed copy has no effect. A writer's acquisition advances the counter that it compares, and its
-// release deletes the vote that it compares. Readers and waiters can restore an earlier state.
-func (p *plan) commitsAtMostOnce() bool { return p.count != "" && p.req.Mode == core.Exclusive }
 
 // remember completes the response from the transaction's result, and saves the state
 // for the owner's next request.

@@ -58,8 +58,8 @@
 //
 // A request that a member rejects because it has no leader is repeated on the next endpoint.
 // If a member fails or has not responded within a fifth of the call timeout, the store also
-// repeats reads, renewals, and the acquisition and release of an exclusive lock. Other writes
-// are not repeated, because a delayed copy could take effect a second time.
+// sends a copy of the request. At most one copy of a write commits. If a copy of an acquisition
+// may still arrive, the release writes a tombstone, which takes two more round trips.
 //
 // After a request times out or a later copy overtakes it, the store makes the client reconnect
 // by resetting its endpoints, at most once every five seconds. Other requests on the client are

@@ -42,6 +42,7 @@ type ownVote struct {
 	snap  *snapshot // nil if a read is needed
 	lease lease
 	late  bool // a delayed request may still refer to the lease
+	stray bool // a delayed copy of an acquisition may still commit; see stray.go
 }
 
 // leases tracks this client's leases. A lease becomes spare when its vote is released and no
@@ -69,8 +70,8 @@ func (m *leases) ownVote(id voteID) *snapshot {
 func (m *leases) setOwnVote(id voteID, snap *snapshot, l lease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	late := m.votes[id] != nil && m.votes[id].late
-	m.votes[id] = &ownVote{snap, l, late}
+	v := m.entry(id, l)
+	v.snap, v.lease = snap, l
 	if l.renewed.Sub(m.pruned) < time.Minute {
 		return
 	}
@@ -87,12 +88,19 @@ func (m *leases) setOwnVote(id voteID, snap *snapshot, l lease) {
 func (m *leases) distrust(id voteID, l lease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	v := m.entry(id, l)
+	v.snap, v.late = nil, true
+}
+
+// entry returns the cached state of an owner, which it creates with the lease l if necessary. m.mu
+// must be held.
+func (m *leases) entry(id voteID, l lease) *ownVote {
 	v := m.votes[id]
 	if v == nil {
 		v = &ownVote{lease: l}
 		m.votes[id] = v
 	}
-	v.snap, v.late = nil, true
+	return v
 }
 
 // release removes an owner's vote from the cache. The argument of is the vote's lease, or 0 if
@@ -161,7 +169,7 @@ const (
 // renewLease renews a lease through any member that can serve the request.
 func (s *Store) renewLease(ctx context.Context, id clientv3.LeaseID) error {
 	var sent atomic.Bool
-	alive, err := hedge(ctx, s, anyResponse, func(ctx context.Context) (bool, error) {
+	alive, _, err := hedge(ctx, s, func(ctx context.Context) (bool, error) {
 		if sent.Swap(true) {
 			s.streams.discard() // they may lead to the same slow member
 		}

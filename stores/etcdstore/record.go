@@ -138,7 +138,7 @@ func (s *Store) overdue(ctx context.Context, r recordState, maxTTL, limit time.D
 		remaining = 0
 	}
 	if l, err := s.grantLease(ctx, seconds(stopwatchLength+2*maxTTL)); err == nil {
-		_, _ = s.transact(ctx, txn{
+		_, _ = s.transactRepeatedly(ctx, txn{
 			compares: []clientv3.Cmp{s.recordUnchanged(&r), unchanged(key, revision)},
 			then:     []clientv3.Op{clientv3.OpPut(key, formatStopwatch(r.quarantine, remaining), clientv3.WithLease(l.id))},
 		})

@@ -55,7 +55,7 @@ func (s *Store) endpointCount() int { return len(s.client().Endpoints()) }
 
 const (
 	// maxCopies is how often hedge sends one request at most.
-	maxCopies = 6
+	maxCopies = 8
 	// maxHedges limits a store's additional copies in flight, so that they add little load to a
 	// cluster in which every member is slow.
 	maxHedges = 32
@@ -69,12 +69,13 @@ var errUnneeded = errors.New("the response is no longer needed")
 // hedge sends further copies of a request if a member fails or has not responded within a fifth of
 // the remaining time. Any copy may be executed, even after hedge has returned.
 //
-// It returns the first response that final accepts. Otherwise it waits for all copies, and an unknown
-// outcome takes precedence, since one copy may have been rejected because another was executed.
-func hedge[R any](ctx context.Context, s *Store, final func(R) bool, send sender[R]) (R, error) {
+// It returns the first response. stray reports that another copy may have been executed or may still
+// be. If no copy gets a response, an unknown outcome takes precedence over a rejection.
+func hedge[R any](ctx context.Context, s *Store, send sender[R]) (reply R, stray bool, err error) {
 	deadline, bounded := ctx.Deadline()
 	if !bounded || s.endpointCount() < 2 {
-		return send(ctx)
+		reply, err = send(ctx)
+		return reply, false, err
 	}
 	type result struct {
 		reply R
@@ -115,12 +116,12 @@ func hedge[R any](ctx context.Context, s *Store, final func(R) bool, send sender
 			pending, firstPending = pending-1, firstPending && !last.first
 		}
 		switch {
-		case last.err == nil && final(last.reply):
+		case last.err == nil:
 			if firstPending { // its member may be frozen, and no timeout will reveal that
 				s.reconnect(connected)
 			}
-			return last.reply, nil
-		case last.err == nil || rejected(last.err):
+			return last.reply, pending > 0 || unknown != nil, nil
+		case rejected(last.err):
 			copiesLeft = 0
 		default:
 			if unknown = cmp.Or(unknown, last.err); memberFailed(last.err) {
@@ -128,21 +129,15 @@ func hedge[R any](ctx context.Context, s *Store, final func(R) bool, send sender
 			}
 		}
 	}
-	if unknown != nil {
-		var none R
-		return none, unknown
-	}
-	return last.reply, last.err
+	return reply, unknown != nil, cmp.Or(unknown, last.err)
 }
-
-// anyResponse is the final argument of hedge for requests that can be executed repeatedly.
-func anyResponse[R any](R) bool { return true }
 
 // repeatable sends a request that can be executed repeatedly, until a member serves it.
 func repeatable[R any](ctx context.Context, s *Store, send sender[R]) (R, error) {
-	return hedge(ctx, s, anyResponse, func(ctx context.Context) (R, error) {
+	reply, _, err := hedge(ctx, s, func(ctx context.Context) (R, error) {
 		return retryRejected(ctx, s.endpointCount(), send)
 	})
+	return reply, err
 }
 
 // memberFailed reports whether another member might succeed after err, which is the case after a

@@ -57,33 +57,33 @@ func scripted(t *testing.T, members int, script []response, f func(context.Conte
 	return int(attempts.Load())
 }
 
-func TestHedgedWriteReportsConflictOnlyIfNoCopyCommitted(t *testing.T) {
+func TestHedgedWriteReportsCopiesWithoutAResponse(t *testing.T) {
 	commit, conflict := response{committed: true}, response{}
-	slowCommit, slowConflict := response{after: 500 * time.Millisecond, committed: true}, response{after: 500 * time.Millisecond}
-	stopped := response{err: rpctypes.ErrStopped}
+	slowCommit := response{after: 500 * time.Millisecond, committed: true}
+	stopped, timeout := response{err: rpctypes.ErrStopped}, response{err: context.DeadlineExceeded}
 	for name, tc := range map[string]struct {
 		members  int
 		script   []response
 		want     response
+		stray    bool
 		attempts int
 	}{
-		"prompt commit":                {3, []response{commit}, commit, 1},
-		"prompt conflict":              {3, []response{conflict}, conflict, 1},
-		"single endpoint":              {1, []response{slowCommit}, commit, 1},
-		"frozen member":                {3, []response{noResponse, noResponse, commit}, commit, 3},
-		"all members frozen":           {3, []response{noResponse}, response{err: context.DeadlineExceeded}, maxCopies},
-		"member stops":                 {3, []response{stopped, commit}, commit, 2},
-		"member stops, copy conflicts": {3, []response{stopped, conflict}, stopped, 2},
-		"slow commit, copy conflicts":  {3, []response{slowCommit, conflict}, commit, 2},
-		"both conflict":                {3, []response{slowConflict, conflict}, conflict, 2},
-		"no response, copy conflicts":  {3, []response{noResponse, conflict}, response{err: context.DeadlineExceeded}, 2},
-		"no response, copy rejected":   {3, []response{noResponse, {err: rpctypes.ErrNoLeader}}, response{err: context.DeadlineExceeded}, 2},
-		"quota exceeded":               {3, []response{{err: rpctypes.ErrNoSpace}}, response{err: rpctypes.ErrNoSpace}, 1},
+		"prompt commit":                {3, []response{commit}, commit, false, 1},
+		"prompt conflict":              {3, []response{conflict}, conflict, false, 1},
+		"single endpoint":              {1, []response{slowCommit}, commit, false, 1},
+		"frozen member":                {3, []response{noResponse, noResponse, commit}, commit, true, 3},
+		"all members frozen":           {3, []response{noResponse}, timeout, true, maxCopies},
+		"member stops":                 {3, []response{stopped, commit}, commit, true, 2},
+		"member stops, copy conflicts": {3, []response{stopped, conflict}, conflict, true, 2},
+		"no response, copy conflicts":  {3, []response{noResponse, conflict}, conflict, true, 2},
+		"slow commit, copy rejected":   {3, []response{slowCommit, {err: rpctypes.ErrNoLeader}}, commit, false, 2},
+		"no response, copy rejected":   {3, []response{noResponse, {err: rpctypes.ErrNoLeader}}, timeout, true, 2},
+		"quota exceeded":               {3, []response{{err: rpctypes.ErrNoSpace}}, response{err: rpctypes.ErrNoSpace}, true, 1},
 	} {
 		attempts := scripted(t, tc.members, tc.script, func(ctx context.Context, s *Store, send sender[bool]) {
-			committed, err := hedge(ctx, s, func(committed bool) bool { return committed }, send)
-			if committed != tc.want.committed || !errors.Is(err, tc.want.err) {
-				t.Errorf("%s: %v, %v; want %v, %v", name, committed, err, tc.want.committed, tc.want.err)
+			committed, stray, err := hedge(ctx, s, send)
+			if committed != tc.want.committed || stray != tc.stray || !errors.Is(err, tc.want.err) {
+				t.Errorf("%s: %v, stray %v, %v; want %v, %v, %v", name, committed, stray, err, tc.want.committed, tc.stray, tc.want.err)
 			}
 		})
 		if attempts != tc.attempts {

@@ -180,6 +180,9 @@ func (s *Store) run(ctx context.Context, req core.Request) (*plan, error) {
 	defer cancel()
 	s.loadAdvice()
 	c := &call{Store: s, req: req, id: voteID{req.Key, req.Owner.ID}}
+	if req.Verb == core.Release && c.leases.hasStray(c.id) {
+		c.req.Entomb = true
+	}
 	p, err := c.run(ctx)
 	if err != nil {
 		return nil, err

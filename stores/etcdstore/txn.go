@@ -41,8 +41,8 @@ func (s *Store) compares(p *plan) []clientv3.Cmp {
 		// always changes before a counter is deleted.
 		all = append(all, s.recordUnchanged(&p.before.recordState))
 	}
-	if p.req.Key == "" {
-		return all
+	if p.req.Key == "" { // an abandoned membership change restores the record's earlier value
+		return append(all, clientv3.Compare(clientv3.ModRevision(s.recordKey()), "<", p.before.revision+1))
 	}
 	lockPrefix, id := s.lockPrefix(p.req.Key), p.req.Owner.ID
 	if p.before.source == predicted { // all other keys of a lock sort after the counter
@@ -96,12 +96,10 @@ func (s *Store) writes(p *plan, leases planLeases) []clientv3.Op {
 	}
 	lockPrefix := s.lockPrefix(p.req.Key)
 	if p.record != nil {
-		quarantine := p.before.quarantine
 		if p.quarantineBegins {
-			quarantine = int64(leases.marks.id)
 			put(s.quarantineKey(), version, leases.marks.id)
 		}
-		put(s.recordKey(), formatRecord(p.record, quarantine), clientv3.NoLease)
+		put(s.recordKey(), p.recordText(leases), clientv3.NoLease)
 	}
 	for _, leaf := range p.deletes {
 		all = append(all, clientv3.OpDelete(lockPrefix+leaf))
@@ -133,6 +131,14 @@ func (s *Store) writes(p *plan, leases planLeases) []clientv3.Op {
 		put(lockPrefix+mark.leaf, mark.text, leases.marks.id)
 	}
 	return nest(all)
+}
+
+// recordText returns the record that the plan writes.
+func (p *plan) recordText(leases planLeases) string {
+	if p.quarantineBegins {
+		return formatRecord(p.record, int64(leases.marks.id))
+	}
+	return formatRecord(p.record, p.before.quarantine)
 }
 
 // readsAfter returns what the transaction of a plan reads after its writes.
@@ -183,11 +189,17 @@ func (t txn) readOnly() bool {
 // must use it, because an unchecked write would raise the revision and could hide a
 // restored backup.
 func (s *Store) transact(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
-	send := func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.transactOnce(ctx, t) }
 	if t.readOnly() {
-		return repeatable(ctx, s, send)
+		return s.transactRepeatedly(ctx, t)
 	}
-	return retryRejected(ctx, s.endpointCount(), send)
+	return retryRejected(ctx, s.endpointCount(), func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.transactOnce(ctx, t) })
+}
+
+// transactRepeatedly is like transact, but also repeats a write if a member fails. t must compare the
+// revision of a key that it writes, so that at most one copy commits. A failed compare may then mean
+// that another copy has committed.
+func (s *Store) transactRepeatedly(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
+	return repeatable(ctx, s, func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.transactOnce(ctx, t) })
 }
 
 func (s *Store) transactOnce(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {

@@ -39,12 +39,31 @@ func (s *Store) CompleteValues(ctx context.Context, r quorum.Request, base int64
 	ctx, cancel, err := s.begin(ctx, r.Limit)
 	if err == nil {
 		defer cancel()
-		_, err = s.transact(ctx, txn{then: []clientv3.Op{clientv3.OpPut(s.completeKey(), formatComplete(base))}})
+		err = s.replace(ctx, s.completeKey(), formatComplete(base))
 	}
 	if err != nil {
 		return s.member.Wrap(request.Value, "", explain(err))
 	}
 	return nil
+}
+
+// replace sets the value of a key. It compares the key's revision, so that a delayed copy cannot undo
+// a later write.
+func (s *Store) replace(ctx context.Context, key, text string) error {
+	for revision := int64(0); ; {
+		reply, err := s.transactRepeatedly(ctx, txn{
+			compares:  []clientv3.Cmp{unchanged(key, revision)},
+			then:      []clientv3.Op{clientv3.OpPut(key, text)},
+			otherwise: []clientv3.Op{clientv3.OpGet(key)},
+		})
+		if err != nil || reply.Succeeded {
+			return err
+		}
+		revision = 0
+		for _, kv := range keysOf(lastOf(reply)) {
+			revision = kv.ModRevision
+		}
+	}
 }
 
 // ListValues implements [quorum.ValueStore].
@@ -98,7 +117,7 @@ func (s *Store) valueReads(name string) []clientv3.Op {
 // transactValue sends a transaction that ends with the valueReads of a name. It returns nil if a
 // compare failed.
 func (s *Store) transactValue(ctx context.Context, name string, t txn) (*storedValue, error) {
-	reply, err := s.transact(ctx, t)
+	reply, err := s.transactRepeatedly(ctx, t)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,74 @@
+package etcdstore
+
+import (
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/quorumlock/quorum/internal/core"
+)
+
+// A call repeats its transaction if a member fails or is slow, and continues with the first response.
+// The copies without a response are strays: one may have committed, or may still commit.
+//
+// If the response is a conflict, the call decides again as usual. The model treats a request that has
+// already been executed as a duplicate, and gives the same response except in two cases, which
+// [call.accountForStrays] and [wroteRecord] handle.
+//
+// A stray must not commit once the caller believes that the owner has no state in the store:
+//
+//   - A write of the record compares the record's revision, or a step that only increases.
+//   - An extension or a release compares the vote or queue entry that it changes, so it cannot
+//     bring back one that is gone.
+//   - An acquisition may compare only that the owner's keys are absent, which holds again after the
+//     release. That release therefore writes a tombstone, as it does after an unknown outcome.
+
+// noteStray records that the transaction of p got a response, but also has a stray.
+func (c *call) noteStray(p *plan, l planLeases, reply *clientv3.TxnResponse) {
+	c.mayHaveEffect = true
+	switch {
+	case reply.Succeeded && p.count != "" && p.req.Mode == core.Exclusive:
+		// A writer's transaction has changed the counter or the vote for good, so its stray cannot commit.
+	case p.req.Verb == core.Acquire:
+		c.leases.addStray(c.id, max(p.req.MaxTTL, queueLeaseLength))
+	case p.req.Verb == core.Extend:
+		c.leases.distrust(c.id, l.vote)
+	case p.req.Verb == core.Release && p.response.Outcome == core.Granted:
+		c.maybeReleased = true
+	}
+}
+
+// accountForStrays corrects the response of the call's final decision.
+func (c *call) accountForStrays(p *plan) {
+	switch a := &p.response; {
+	case c.maybeReleased && a.Outcome == core.NotHeld && !a.Forced && p.before.name.Last != core.PreviousExpired:
+		a.Outcome = core.Granted // the vote is gone, and neither a takeover nor an expiry explains that
+	case a.Clean && c.req.Verb != core.Release && c.leases.hasStray(c.id):
+		a.Clean = false // makes the owner release
+	}
+}
+
+// wroteRecord reports whether a request that concerns only the record failed its compares because the
+// record is already as planned. Deciding again would reject a request that has ended a quarantine.
+func wroteRecord(p *plan, l planLeases, reply *clientv3.TxnResponse) bool {
+	if p.req.Key != "" {
+		return false
+	}
+	found := keysOf(reply.Responses[0])
+	return len(found) == 1 && string(found[0].Value) == p.recordText(l)
+}
+
+// addStray records that an acquisition of the owner has a stray, whose leases last for at most keep.
+// The owner's next request must read, and its lease is never reused.
+func (m *leases) addStray(id voteID, keep time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := m.entry(id, lease{seconds: seconds(keep), renewed: time.Now()}) // determines when the entry is dropped
+	v.snap, v.late, v.stray = nil, true, true
+}
+
+func (m *leases) hasStray(id voteID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.votes[id] != nil && m.votes[id].stray
+}
