@@ -39,6 +39,9 @@ type call struct {
 	markSessions      []*session // for the tombstones and takeover marks of the current plan
 	noPlace           bool       // contention kept the owner from joining the queue
 	afterRelease      *snapshot  // the state after a release that still has to update the queue
+
+	strayErr  error // of a release or a raise that may have been applied; see repeat.go
+	sawExpiry bool  // in the latest snapshot, the last vote to end had expired
 }
 
 // decision applies the model to the state that was read.
@@ -48,6 +51,10 @@ type decision = func(rec *model.Record, name *model.Name, now model.Time)
 func (c *call) View(ctx context.Context, key string, decide decision) error {
 	ctx, cancel := c.Bound(ctx)
 	defer cancel()
+	return repeatInterrupted(ctx, func() error { return c.view(ctx, key, decide) })
+}
+
+func (c *call) view(ctx context.Context, key string, decide decision) error {
 	for again := true; ; again = false {
 		snap, err := c.read(ctx, key)
 		if err != nil {
@@ -87,6 +94,14 @@ func (c *call) Update(ctx context.Context, key string, decide decision) error {
 		c.returnMarkSessions()
 		c.Race.End()
 	}()
+	return repeatInterrupted(ctx, func() error { return c.update(ctx, key, decide) })
+}
+
+// update decides until a decision needs no transaction or its transaction is applied.
+func (c *call) update(ctx context.Context, key string, decide decision) error {
+	c.keepSpare(c.unused) // an interrupted try may have left these
+	c.returnMarkSessions()
+	c.unused, c.predicted, c.cached, c.handsOver, c.takesOver = nil, nil, false, false, false
 	snap, err := c.begin(ctx, key)
 	for err == nil {
 		var done bool
@@ -115,6 +130,7 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 		c.predictor.score(c.predicted, snap)
 		c.predicted = nil
 	}
+	c.sawExpiry = snap.previous() == core.PreviousExpired
 	p, err := c.plan(ctx, snap, key, decide)
 	switch {
 	case err != nil:
@@ -133,7 +149,7 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 	began := time.Now()
 	applied, err := c.commit(ctx, p)
 	if err != nil {
-		return false, nil, c.uncertain(key, err)
+		return false, nil, c.uncertain(p, key, err)
 	}
 	if !applied {
 		done, err = c.backOff(ctx, p, time.Since(began))
@@ -156,14 +172,15 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 
 // uncertain returns the error of a call whose transaction got no response or an error response. If
 // the transaction may still be applied, its sessions are never reused.
-func (c *call) uncertain(key string, err error) error {
+func (c *call) uncertain(p *plan, key string, err error) error {
 	c.forget(key, c.Request.Owner)
 	err, noEffect := explain(err)
+	err = c.remote.Member.Wrap(c.Verb, key, err)
 	if !noEffect {
 		c.unused, c.quarantineSession, c.markSessions = nil, nil, nil
+		c.noteStray(p, err)
 	}
-	err = c.remote.Member.Wrap(c.Verb, key, err)
-	if noEffect && !c.MayHaveEffect {
+	if !c.MayHaveEffect {
 		return quorum.Undelivered(err)
 	}
 	return err

@@ -64,6 +64,9 @@
 // Clients that arrive at almost the same time join it in random order. In a long
 // queue that moves quickly, joining, acquiring and releasing take one round trip each.
 //
+// If the agent reports that a server has failed, or the connection to the agent is lost,
+// a call starts over, up to twice. At most one of its transactions takes effect.
+//
 // After a timeout or a server error, the store stops using the client's idle
 // connections, because the network may have dropped them or the address may have
 // moved to another agent. Requests in flight are left to finish, with one exception:

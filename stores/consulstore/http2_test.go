@@ -79,10 +79,7 @@ func TestReconnectingSparesRequestsInFlight(t *testing.T) {
 	}()
 	<-arrived
 	failing.Store(true)
-	if _, err := s.Acquire(t.Context(), longRequest("k")); err == nil {
-		t.Fatal("Acquire succeeded despite a server error")
-	}
-	cycle(t, s, "k")
+	cycle(t, s, "k") // the acquisition is repeated on a new connection
 	close(resume)
 	if err := <-listed; err != nil || connections.Load() != 2 {
 		t.Errorf("List = %v with %d connections, want success and 2", err, connections.Load())

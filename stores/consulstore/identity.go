@@ -21,9 +21,11 @@ const identityKey = "quorum-server"
 // that the lookup is retried: the server may have just started.
 func (s *Store) server(ctx context.Context) (string, error) {
 	var id string
-	err := s.doIn(ctx, s.txnSlots, func() (err error) {
-		id, err = s.readIdentity(ctx)
-		return err
+	err := repeatInterrupted(ctx, func() error {
+		return s.doIn(ctx, s.txnSlots, func() (err error) {
+			id, err = s.readIdentity(ctx)
+			return err
+		})
 	})
 	if lacksPermission(err) {
 		s.identityDenied.Store(true)

@@ -211,14 +211,7 @@ func (s *snapshot) modelRecord() model.Record {
 func (s *snapshot) modelName(owner string, now model.Time, maxTTL time.Duration) model.Name {
 	n := model.Name{
 		Known: s.count.Number > 0, Writer: s.count.Writer, Counter: s.count.Number, Keep: model.Time(s.count.Keep),
-	}
-	// A vote that the counter includes but that is missing must have expired, because a release
-	// updates the counter.
-	switch last := core.Previous(s.count.Last); {
-	case len(s.votes) < s.count.Votes:
-		n.Last = core.PreviousExpired
-	case last == core.PreviousExpired, last == core.PreviousReleased:
-		n.Last = last
+		Last: s.previous(),
 	}
 	for _, v := range s.votes {
 		vote := model.Vote{
@@ -262,4 +255,16 @@ func (s *snapshot) modelMarks(until model.Time) (tombs []model.Tomb, forced []mo
 	}
 	slices.SortFunc(forced, func(a, b model.Forced) int { return slices.Compare(a.ID[:], b.ID[:]) })
 	return tombs, forced
+}
+
+// previous returns how the last vote ended. A vote that the counter includes but that is missing must
+// have expired, because a release updates the counter.
+func (s *snapshot) previous() core.Previous {
+	switch last := core.Previous(s.count.Last); {
+	case len(s.votes) < s.count.Votes:
+		return core.PreviousExpired
+	case last == core.PreviousExpired, last == core.PreviousReleased:
+		return last
+	}
+	return core.PreviousUnknown
 }

@@ -46,6 +46,7 @@ type Store struct {
 	races          *modelstore.Races
 	own            ownVotes
 	spares         spareSessions
+	strays         strayOwners
 	cleaner        modelstore.Background
 	closing        atomic.Bool
 	queues         waitlist.Seen
@@ -147,7 +148,7 @@ func (s *Store) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, er
 	if refused := (*quorum.RefusedError)(nil); c.noPlace && errors.As(err, &refused) {
 		refused.Ticket = 0 // makes the owner try to join again
 	}
-	return grant, err
+	return grant, c.explainRejection(err)
 }
 
 // Extend implements [quorum.Store].
@@ -158,8 +159,9 @@ func (s *Store) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, err
 // Release implements [quorum.Store].
 func (s *Store) Release(ctx context.Context, r quorum.Request) error {
 	began := s.clock.Now()
+	r.Entomb = r.Entomb || s.strays.has(&r)
 	c := s.newCall(request.Release, &r)
-	err := c.decider(ctx).Release(ctx, r)
+	err := c.explainRejection(c.decider(ctx).Release(ctx, r))
 	ctx, cancel := c.Bound(ctx)
 	defer cancel()
 	s.quarantineIfRestored(ctx, r)
@@ -190,7 +192,8 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 
 // Raise implements [quorum.HighWater].
 func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
-	return s.newCall(request.Raise, &r).decider(ctx).Raise(ctx, r, o)
+	c := s.newCall(request.Raise, &r)
+	return c.explainRejection(c.decider(ctx).Raise(ctx, r, o))
 }
 
 // Serves implements [quorum.Membership].

@@ -27,7 +27,10 @@ func (s *Store) SwapValue(ctx context.Context, r quorum.Request, old, put string
 	}
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
-	now, complete, err = s.texts.Swap(ctx, valueServer{s}, &r, old, put, model.Time(s.wall().UnixMicro()))
+	err = repeatInterrupted(ctx, func() (err error) {
+		now, complete, err = s.texts.Swap(ctx, valueServer{s}, &r, old, put, model.Time(s.wall().UnixMicro()))
+		return err
+	})
 	s.quarantineIfRestored(ctx, r)
 	return now, complete, s.remote.Wrap(request.Value, r.Key, err)
 }
