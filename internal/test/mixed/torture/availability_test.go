@@ -112,7 +112,7 @@ func (c *availabilityCheck) checkError(worker int, class class, operation span) 
 	case class.is("no quorum"):
 		// The error describes the last attempt, so an earlier outage does not explain it.
 		operation.From = max(operation.From, operation.Until.Add(-c.settings.ttl))
-		if !c.unavailable[worker].touches(operation) && !c.interrupted(operation) {
+		if !c.unavailable[worker].touches(operation) {
 			return "class", "ErrNoQuorum although a quorum was available"
 		}
 	case class.is("expired"):
@@ -123,16 +123,6 @@ func (c *availabilityCheck) checkError(worker int, class class, operation span) 
 		return "class", "unexpected error"
 	}
 	return "", ""
-}
-
-// interrupted reports whether an operation can have sent a write to a cluster member as that member
-// failed. According to docs/etcd.md, "a write that an unresponsive member may already have executed"
-// times out "unless repeating it is safe and succeeds". This never excuses a lost lease.
-func (c *availabilityCheck) interrupted(operation span) bool {
-	const noticed = 2 * time.Second // an isolated member accepts writes for up to two election timeouts
-	return slices.ContainsFunc(c.onsets, func(s span) bool {
-		return spans{fromTo(s.From, s.Until.Add(noticed))}.touches(operation)
-	})
 }
 
 // checkLoss describes any violation in the loss of a lease, which ended within the given interval.

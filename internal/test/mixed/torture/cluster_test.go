@@ -243,9 +243,7 @@ func (w *cluster) run(steps []episode, duration time.Duration) {
 			if w.replicated != nil {
 				w.t.Logf("%v: %s for %v (servers %v, workers %v)", began.Sub(w.log.start).Round(time.Millisecond), e.Fault.name, e.Duration.Round(time.Millisecond), e.Servers, e.Workers)
 			}
-			if e.Fault.begin(w, e); e.Fault.degrades {
-				w.log.add(func() { w.log.onsets = append(w.log.onsets, fromTo(began, clock.Machine().Now())) })
-			}
+			e.Fault.begin(w, e)
 		}}, edge{e.end(), func() {
 			if e.Fault.end != nil {
 				e.Fault.end(w, e)

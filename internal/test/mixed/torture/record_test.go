@@ -38,7 +38,6 @@ type record struct {
 	outages     []outage
 	changes     []span // of membership
 	degraded    []span // when a fault affected a replicated store
-	onsets      []span // when such a fault was being injected
 	quarantines []report.Quarantine
 	aborted     error // why a membership change ended the run early
 	usage       []report.Usage

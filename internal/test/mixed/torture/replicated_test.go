@@ -281,7 +281,7 @@ func TestClusterFaultExcusesOnlyMeasuredOutages(t *testing.T) {
 	}{
 		{"a lease is lost while one member is down", func(r *record) { slow(r, 10, 30, 0); ends(r, 20, "lost") }, "lost"},
 		{"a call fails while one member is down", func(r *record) { slow(r, 10, 30, 0); fails(r, 20, "no quorum") }, "class"},
-		{"a call fails as the member goes down", func(r *record) { fails(r, 10, "no quorum") }, ""},
+		{"a call fails as the member goes down", func(r *record) { fails(r, 10, "no quorum") }, "class"},
 		{"a lease is lost as the member goes down", func(r *record) { ends(r, 11, "lost") }, "lost"},
 		{"a lease is lost in a short election", func(r *record) { slow(r, 19.5, 20.2, 0, 1, 2); ends(r, 20, "lost") }, "lost"},
 		{"a lease is lost in a long election", func(r *record) { slow(r, 15, 21, 0, 1, 2); ends(r, 20, "lost") }, ""},
@@ -293,7 +293,7 @@ func TestClusterFaultExcusesOnlyMeasuredOutages(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			r := validRecord()
 			r.settings.kinds, r.settings.replicated = setups["etcd"].kinds, true
-			r.degraded, r.onsets = []span{fromTo(at(10), at(30))}, []span{fromTo(at(10), at(10))}
+			r.degraded = []span{fromTo(at(10), at(30))}
 			row.inject(r)
 			v, got := r.judge(), ""
 			if len(v.violations) > 0 {
