@@ -57,12 +57,19 @@
 // Acquire takes two round trips, and one when it is rejected. Extend takes one,
 // and two when it raises the token. Release takes one, and up to three if there
 // are waiters. A client that reacquires the key that it released last can skip
-// the read. Concurrent calls for different keys share transactions, and therefore
-// Raft writes.
+// the read. Concurrent calls for different keys share transactions of at most 64
+// operations, and therefore Raft writes.
+//
+// An acquisition and its release contain eleven operations, compared with two for
+// api.Lock. The others update the token counter, check the queue and the quarantine,
+// and let clients detect a restored snapshot.
 //
 // Each lock has a FIFO queue, and a release wakes only the clients at its front.
-// Clients that arrive at almost the same time join it in random order. In a long
-// queue that moves quickly, joining, acquiring and releasing take one round trip each.
+// Clients that arrive at almost the same time join it in random order. Each write to
+// a contended lock reads or writes the whole queue, and passing the lock on normally
+// takes further requests to read and update it. If at least three clients are waiting
+// and the lock was held for less than 100 ms, the release updates the queue itself.
+// Joining, acquiring and releasing then take one round trip each.
 //
 // If the agent reports that a server has failed, or the connection to the agent is lost,
 // a call starts over, up to twice. At most one of its transactions takes effect.

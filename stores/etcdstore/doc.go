@@ -54,7 +54,12 @@
 // the front of the queue has changed. A wrong prediction costs a third round trip, as does
 // a waiter that joins while a lock is held after a predicted acquisition.
 //
-// Waiters are served in arrival order, and watches notify them of their turn.
+// Every acquisition updates the lock's token counter and renews a lease. Each lock needs its own
+// lease and keep-alive message, because renewing a shared lease would keep abandoned locks alive.
+//
+// Waiters are served in arrival order, and watches notify them of their turn. Passing a lock on
+// takes a read of the queue and two sequential writes, the release and the next acquisition.
+// concurrency.Mutex waits only for the release.
 //
 // A request that a member rejects because it has no leader is repeated on the next endpoint.
 // If a member fails or has not responded within a fifth of the call timeout, the store also
