@@ -32,9 +32,23 @@ type reloadingTransport struct {
 	current atomic.Pointer[http.Client]
 
 	mu       sync.Mutex // held during reload
-	host     string
+	route    route
 	loaded   loadedCredentials
 	loadedAt time.Time
+}
+
+// route holds the parts of a configuration that select a cluster. Clusters behind different proxies
+// can have the same URL, and a proxy can select one by the TLS server name.
+type route struct{ host, serverName, proxy string }
+
+func routeOf(config *rest.Config) route {
+	r := route{host: config.Host, serverName: config.ServerName}
+	if config.Proxy != nil { // a kubeconfig's proxy-url does not depend on the request
+		if proxy, err := config.Proxy(&http.Request{}); err == nil {
+			r.proxy = proxy.Redacted() // the proxy's password may change
+		}
+	}
+	return r
 }
 
 // loadedCredentials are the parts of a configuration that can be rotated.
@@ -50,7 +64,7 @@ func credentialsOf(config *rest.Config) (loadedCredentials, error) {
 }
 
 func newReloadingTransport(config *rest.Config, load func() (*rest.Config, error)) (*reloadingTransport, error) {
-	t := &reloadingTransport{load: load, host: config.Host}
+	t := &reloadingTransport{load: load, route: routeOf(config)}
 	return t, t.use(config)
 }
 
@@ -95,7 +109,7 @@ func (t *reloadingTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 }
 
 // reload keeps the current credentials if the configuration is invalid, as it may be during a
-// replacement, or names another server, to which these requests do not go.
+// replacement, or has another route, which may lead to another cluster.
 func (t *reloadingTransport) reload() {
 	if !t.mu.TryLock() {
 		return
@@ -105,7 +119,7 @@ func (t *reloadingTransport) reload() {
 		return
 	}
 	t.loadedAt = time.Now()
-	if config, err := t.load(); err == nil && config.Host == t.host {
+	if config, err := t.load(); err == nil && routeOf(config) == t.route {
 		_ = t.use(config)
 	}
 }
