@@ -90,3 +90,29 @@ func TestReloadRotatesCredentials(t *testing.T) {
 	valid.Store("third", true)
 	renew()
 }
+
+// A proxy may select a server by the credentials, and Consul Enterprise selects a namespace by the token.
+func TestReloadRejectsCredentialsForAnotherServer(t *testing.T) {
+	var valid sync.Map
+	east := memstore.New("db://proxy")
+	servers := map[string]quorum.Store{"east-1": east, "east-2": east, "west": memstore.New("db://proxy")}
+	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		password, _ := dsn.User.Password()
+		valid.Store(password, true)
+		return passwordStore{servers[password], credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
+	}}
+	path := write(t, "locks.yaml", "stores: db://app:east-1@proxy")
+	set, err := config.Load(t.Context(), path, nil, opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close(t.Context())
+	for password, want := range map[string]error{"west": quorum.ErrInvalidOption, "east-2": nil} {
+		if err := os.WriteFile(path, []byte("stores: db://app:"+password+"@proxy"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := set.Reload(nil); !errors.Is(err, want) {
+			t.Errorf("Reload with the password %s = %v, want %v", password, err, want)
+		}
+	}
+}

@@ -95,16 +95,7 @@ func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 		return nil
 	}
 	dsns := s.Rotated(edited.Stores)
-	store, err := s.Credentials.open(ctx, s.Strategy, dsns)
-	if err != nil {
-		return err
-	}
-	trial, err := quorum.New(store, quorum.TTL(s.MaxTTL), quorum.MaxTTL(s.MaxTTL), quorum.CallLimit(min(trialCallLimit, s.MaxTTL)))
-	if err != nil {
-		return errors.Join(err, store.Close())
-	}
-	with, err := trial.Inspect(ctx, trialKey)
-	_ = trial.Close(ctx) // it holds no locks
+	with, err := s.try(ctx, dsns)
 	if err != nil {
 		return err
 	}
@@ -123,7 +114,45 @@ func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 				"correct them, or add them to the server first: %v", quorum.ErrInvalidOption, tried.Name, tried.Err)
 		}
 	}
+	return s.checkServers(ctx, dsns, with)
+}
+
+// checkServers rejects new credentials that lead to another server than the current ones, as they can
+// with a proxy or a Consul Enterprise namespace. with is the result of [Set.try] for dsns.
+func (s *Set) checkServers(ctx context.Context, dsns []string, with *quorum.Status) error {
+	current, err := s.try(ctx, s.Stores) // the running stores may have cached the ID of an erased server
+	if err != nil {
+		return ctx.Err() // the files of the current credentials may be gone
+	}
+	for i, tried := range with.Stores {
+		if from, to := serverOf(current.Stores[i]), serverOf(tried); dsns[i] != s.Stores[i] && from != "" && to != "" && from != to {
+			return fmt.Errorf("%w: the new credentials of store %s lead to another server or namespace than the current ones; "+
+				"correct them, or replace the store in a membership change", quorum.ErrInvalidOption, tried.Name)
+		}
+	}
 	return ctx.Err()
+}
+
+// serverOf returns the ID that a store has reported for its server, or "".
+func serverOf(s quorum.StoreStatus) string {
+	if refused := (*quorum.RefusedError)(nil); errors.As(s.Err, &refused) {
+		return refused.Server
+	}
+	return s.State.Server
+}
+
+// try inspects the stores of s through new connections with the given DSNs.
+func (s *Set) try(ctx context.Context, dsns []string) (*quorum.Status, error) {
+	store, err := s.Credentials.open(ctx, s.Strategy, dsns)
+	if err != nil {
+		return nil, err
+	}
+	trial, err := quorum.New(store, quorum.TTL(s.MaxTTL), quorum.MaxTTL(s.MaxTTL), quorum.CallLimit(min(trialCallLimit, s.MaxTTL)))
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	defer func() { _ = trial.Close(ctx) }() // it holds no locks
+	return trial.Inspect(ctx, trialKey)
 }
 
 // timeoutError is the error of a call that got no response in time.
