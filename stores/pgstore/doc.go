@@ -53,6 +53,9 @@
 // Waiters are served in arrival order. The server keeps a queue for each lock and announces
 // turns with NOTIFY, which each store receives on one dedicated connection.
 //
+// Each health check makes the server write a temporary file of about 70 kB, to detect a full
+// disk. The server counts it in pg_stat_database and logs it if log_temp_files is that low.
+//
 // # Stored data
 //
 // Setup creates a schema, "quorum" by default, with functions and three tables:

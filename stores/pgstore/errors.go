@@ -119,6 +119,9 @@ func diagnose(ctx context.Context, c conn, err error) error {
 // readOnly reports whether the server rejected a statement because it accepts no writes.
 func readOnly(err error) bool { return stateOf(err) == "25006" }
 
+// diskFull reports whether the server could not extend a file.
+func diskFull(err error) bool { return stateOf(err) == "53100" }
+
 // denied reports whether the user lacks a permission.
 func denied(err error) bool { return stateOf(err) == "42501" }
 

@@ -3,8 +3,12 @@
 package pgstore_test
 
 import (
+	"fmt"
+	"os"
 	"testing"
+	"time"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
@@ -20,4 +24,46 @@ func TestReadOnlyServerIsUnavailable(t *testing.T) {
 		}
 	}
 	acceptance.Unwritable{Store: store(t, pool(t, node.URL())), Remedy: "read-only", Reject: readOnly("on"), Accept: readOnly("off")}.Run(t)
+}
+
+// On a full disk, existing rows can still be updated. The test links the names of the session's
+// temporary files to /dev/full, because mounting a small file system would need privileges.
+func TestServerWithAFullDiskIsUnavailable(t *testing.T) {
+	t.Parallel()
+	session := pool(t, testserver.Postgres(t).URL()+"&pool_max_conns=1")
+	var links []string
+	fill := func() {
+		var data string
+		var pid int
+		if err := session.QueryRow(t.Context(), "select current_setting('data_directory'), pg_backend_pid()").Scan(&data, &pid); err != nil {
+			t.Fatal(err)
+		}
+		for n := range 1000 {
+			links = append(links, fmt.Sprintf("%s/base/pgsql_tmp/pgsql_tmp%d.%d", data, pid, n))
+			if err := os.Symlink("/dev/full", links[n]); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	free := func() {
+		for _, link := range links {
+			_ = os.Remove(link) // the server has removed those that it used
+		}
+	}
+	acceptance.Unwritable{Store: store(t, session), Remedy: "disk is full", Reject: fill, Accept: free}.Run(t)
+}
+
+func TestProbeLeavesTheSessionUnchangedAndToleratesALimitOnTemporaryFiles(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []string{"-1", "0"} {
+		session := pool(t, shared(t).URL()+"&pool_max_conns=1&work_mem=5MB&temp_file_limit="+limit)
+		locks := acceptance.Locker(t, store(t, session), quorum.CallLimit(15*time.Second))
+		acceptance.Initialize(t, locks)
+		acceptance.Cycle(t, locks, "k")
+		acceptance.AwaitWritable(t, locks)
+		var memory string
+		if err := session.QueryRow(t.Context(), "show work_mem").Scan(&memory); err != nil || memory != "5MB" {
+			t.Errorf("work_mem = %q, %v; want 5MB", memory, err)
+		}
+	}
 }

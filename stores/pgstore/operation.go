@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/status"
 )
 
 // Acquire implements [quorum.Store].
@@ -55,6 +56,11 @@ func (o *operation) tombstone() int64 {
 func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 	if err := s.member.Invalid(verbNames[o.verb], &o.Request, &s.limits); err != nil {
 		return quorum.Grant{}, err
+	}
+	if o.verb == quorum.VerbAcquire && o.Key == status.ProbeKey {
+		if err := s.checkDiskSpace(ctx, &o.Request); err != nil {
+			return quorum.Grant{}, err
+		}
 	}
 	a, err := reply{}, errNotBatched
 	if ctx.Err() == nil && s.batchable(o) {
