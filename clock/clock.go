@@ -6,7 +6,7 @@
 //	work()
 //	fmt.Println("took", c.Now().Sub(start))
 //
-// Locks use [System]. Unlike time.Since on Linux, it keeps running during system suspend, so a
+// Locks use [System]. Unlike time.Since on most systems, it keeps running during system suspend, so a
 // laptop that wakes after an hour finds its leases expired. [Go], [Manual] and [Drift] are for
 // tests.
 package clock
@@ -51,7 +51,7 @@ type Clock interface {
 }
 
 // Go returns a clock based on time.Now, for use in testing/synctest bubbles. Elsewhere prefer
-// [System], because on Linux Go's monotonic clock stops during suspend.
+// [System], because on most systems Go's monotonic clock stops during suspend.
 func Go() Clock { return goClock{origin: time.Now()} }
 
 type goClock struct{ origin time.Time }

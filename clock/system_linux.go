@@ -42,16 +42,6 @@ func boottime() Instant {
 
 var process = newSystem(readGo, boottime)
 
-var origin = time.Now()
-
-// readGo returns the wall clock in Unix nanoseconds, and CLOCK_MONOTONIC. ok is false if Go
-// provides no monotonic reading, as in a synctest bubble or when the wall clock's year is out of
-// range.
-func readGo() (wall int64, up Instant, ok bool) {
-	t := time.Now()
-	return t.UnixNano(), Instant(t.Sub(origin)), t != t.Round(0)
-}
-
 // system computes CLOCK_BOOTTIME, usually without a system call, because it is read for every
 // store response.
 //
