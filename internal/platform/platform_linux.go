@@ -2,40 +2,22 @@ package platform
 
 import (
 	"encoding/binary"
-	"fmt"
-	"io/fs"
 	"os"
 	"runtime"
-	"strings"
 	"syscall"
 	"time"
 	"unsafe"
-
-	"github.com/quorumlock/quorum"
 )
 
-const bootIDFile = "/proc/sys/kernel/random/boot_id"
+const (
+	bootIDFile   = "/proc/sys/kernel/random/boot_id"
+	bootIDSource = bootIDFile + " (mount /proc)"
+)
 
-// BootID returns 32 hexadecimal digits that identify the current boot. If they are unavailable,
-// the error matches [quorum.ErrUnsupported].
-func BootID() (string, error) {
-	boot, err := os.ReadFile(bootIDFile)
-	id := strings.ReplaceAll(strings.TrimSpace(string(boot)), "-", "")
-	if err != nil || strings.Trim(id, "0123456789abcdef") != "" || len(id) != 32 {
-		return "", fmt.Errorf("%w: local stores need the boot ID in %s to recognize leases "+
-			"from an earlier boot (mount /proc): %w", quorum.ErrUnsupported, bootIDFile, err)
-	}
-	return id, nil
+func readBootID() (string, error) {
+	uuid, err := os.ReadFile(bootIDFile)
+	return string(uuid), err
 }
-
-// Identity returns "file:DEVICE:INODE", which is unique on a machine.
-func Identity(fi fs.FileInfo) string {
-	st := fi.Sys().(*syscall.Stat_t)
-	return fmt.Sprintf("file:%x:%x", st.Dev, st.Ino)
-}
-
-// Links returns a file's number of hard links.
-func Links(fi fs.FileInfo) uint64 { return uint64(fi.Sys().(*syscall.Stat_t).Nlink) }
 
 // networks maps statfs(2) f_type values to file systems that machines may share.
 var networks = map[uint32]string{
@@ -57,31 +39,7 @@ var networks = map[uint32]string{
 	0x786f4256: "VirtualBox shared folder",
 }
 
-// Owner returns the user ID of a file's owner.
-func Owner(fi fs.FileInfo) int { return int(fi.Sys().(*syscall.Stat_t).Uid) }
-
-// Network returns the name of a directory's file system if it is or might be shared with other
-// machines, and "" otherwise.
-func Network(dir *os.File) string {
-	var st syscall.Statfs_t
-	if err := syscall.Fstatfs(int(dir.Fd()), &st); err != nil {
-		return "unknown file system (" + err.Error() + ")"
-	}
-	return networks[uint32(st.Type)]
-}
-
-// Full reports whether the file system that contains path has no space or no inodes left for this user.
-func Full(path string) bool {
-	var st syscall.Statfs_t
-	if err := syscall.Statfs(path, &st); err != nil {
-		return false
-	}
-	free := st.Bavail
-	if os.Geteuid() == 0 {
-		free = st.Bfree // includes the reserved blocks
-	}
-	return st.Blocks > 0 && free == 0 || st.Files > 0 && st.Ffree == 0 // a total of 0 means that there is no fixed limit
-}
+func networkName(st *syscall.Statfs_t) string { return networks[uint32(st.Type)] }
 
 // statx is the number of the system call statx(2), which package syscall lacks.
 var statx = map[string]uintptr{

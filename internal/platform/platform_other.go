@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux && !darwin
 
 package platform
 
@@ -15,7 +15,7 @@ import (
 // library offers neither a boot ID nor a system-wide monotonic clock that includes suspend time.
 // Without them, a lock could expire too early or too late.
 func BootID() (string, error) {
-	return "", fmt.Errorf("%w: file and SQLite stores are unavailable on %s, which has no boot ID or system-wide clock; "+
+	return "", fmt.Errorf("%w: file and SQLite stores need Linux or macOS, not %s; "+
 		"use a memory store or a server", quorum.ErrUnsupported, runtime.GOOS)
 }
 

@@ -13,9 +13,9 @@
 //
 // # Requirements
 //
-// The store requires Linux; elsewhere [New] returns [quorum.ErrUnsupported]. The directory must be
-// on a local file system that honors fsync(2). All processes must see the same boot ID and uptime,
-// as containers on one kernel do unless they have separate time namespaces.
+// The store requires Linux or macOS; elsewhere [New] returns [quorum.ErrUnsupported]. The directory
+// must be on a local file system that honors fsync(2). All processes must see the same boot ID and
+// uptime, as containers on one Linux kernel do unless they have separate time namespaces.
 //
 // The directory is created if it is missing. It must be owned by the user, or by root and a group
 // with read, write and execute permission. World-writable directories and symbolic links are

@@ -9,7 +9,7 @@ import (
 )
 
 // machine abstracts the operating system, so that tests can simulate reboots, clock changes and
-// other users. The real implementation is in machine_linux.go.
+// other users. The real implementation is in machine_unix.go.
 type machine struct {
 	boot  string      // differs for each boot
 	clock clock.Clock // shared by all processes; includes suspend time

@@ -1,10 +1,10 @@
-//go:build !linux
+//go:build !linux && !darwin
 
 package filestore
 
 import "github.com/quorumlock/quorum/internal/platform"
 
-// thisMachine returns [quorum.ErrUnsupported]. Outside Linux, the standard library has no
+// thisMachine returns [quorum.ErrUnsupported]. On these systems, the standard library has no
 // system-wide monotonic clock that includes suspend time.
 func thisMachine() (*machine, error) {
 	_, err := platform.BootID()

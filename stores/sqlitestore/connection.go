@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"time"
 )
@@ -42,7 +43,11 @@ func (f *file) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.set("busy_timeout", func(int) int { return 0 }); err != nil {
+	err = c.set("busy_timeout", func(int) int { return 0 })
+	if err == nil && runtime.GOOS == "darwin" { // its fsync(2) leaves data in the drive's cache
+		err = c.set("fullfsync", func(int) int { return 1 })
+	}
+	if err != nil {
 		c.close()
 		return nil, err
 	}

@@ -8,8 +8,8 @@
 //
 // # Requirements
 //
-// The store requires Linux, SQLite 3.37 or later, and a file on a local file system. On other
-// platforms New returns [quorum.ErrUnsupported]. SQLite's locking may not work on a network file
+// The store requires Linux or macOS, SQLite 3.37 or later, and a file on a local file system. On
+// other platforms New returns [quorum.ErrUnsupported]. SQLite's locking may not work on a network file
 // system; see [Store.Advice]. All processes must see the same boot ID and uptime, as containers on
 // one kernel do unless they have separate time namespaces. They need permission to read and write
 // the file, and to create files in its directory.
@@ -61,5 +61,5 @@
 //
 // Restoring a backup over the file, with .restore or cp, is not detected. Report it with quorum
 // init --forgotten or Locker.Forgotten. With PRAGMA synchronous = OFF, a power failure may corrupt
-// the file.
+// the file. On macOS, the same applies if other connections write without PRAGMA fullfsync.
 package sqlitestore

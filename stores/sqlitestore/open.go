@@ -73,7 +73,7 @@ func openPath(ctx context.Context, m *machine, name, path string, opts ...Option
 const connections = 4
 
 func dataSource(path string, level int) string {
-	u := url.URL{Scheme: "file", Path: path, RawQuery: fmt.Sprintf("_pragma=busy_timeout(0)&_pragma=synchronous(%d)", level)}
+	u := url.URL{Scheme: "file", Path: path, RawQuery: fmt.Sprintf("_pragma=busy_timeout(0)&_pragma=fullfsync(1)&_pragma=synchronous(%d)", level)}
 	return u.String()
 }
 
