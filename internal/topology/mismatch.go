@@ -38,6 +38,9 @@ func (s *Set) Difference(reason string, maxTTL time.Duration, alternatives []str
 	if len(served) == 0 || s.Nested() {
 		return unknown
 	}
+	if len(served) == 1 && len(s.Members) <= maxSubsetMembers { // likelySets rules out the other common causes
+		unknown = "probably configured for a set with a store that this client does not list, or lists under another name (?name= in a DSN)"
+	}
 	for _, other := range s.likelySets(maxTTL, alternatives) {
 		if slices.Contains(served, other.fingerprint()) {
 			return other.text
@@ -45,6 +48,9 @@ func (s *Set) Difference(reason string, maxTTL time.Duration, alternatives []str
 	}
 	return unknown
 }
+
+// maxSubsetMembers is the size of the largest set whose subsets are among its likely sets.
+const maxSubsetMembers = 7
 
 // likelySet is a plausible misconfiguration of a set.
 type likelySet struct {
@@ -93,7 +99,7 @@ func (s *Set) likelySets(maxTTL time.Duration, alternatives []string) (all []lik
 		text := fmt.Sprintf("configured for the same stores under other names, such as %s instead of %s", other[0], names[0])
 		add(other, strategy, maxTTL, text)
 	}
-	for subset := 1; len(names) <= 7 && subset < 1<<len(names)-1; subset++ {
+	for subset := 1; len(names) <= maxSubsetMembers && subset < 1<<len(names)-1; subset++ {
 		var some []string
 		for i, name := range names {
 			if subset>>i&1 == 1 {
