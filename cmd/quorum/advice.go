@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/internal/calllimit"
 )
 
 // advisedError is an error with a suggested next step.
@@ -44,7 +45,7 @@ func advice(err error) string {
 	return ""
 }
 
-const mismatchAdvice = "configure all clients with the same stores, store names and --max-ttl; " +
+const mismatchAdvice = "configure all clients with the same stores, store names and --max-ttl (compare quorum config with a working client); " +
 	"to complete a membership change, configure both sets and run quorum change apply; " +
 	"to share servers with an unrelated service, add a different ?prefix= to the DSNs (?schema= for PostgreSQL)"
 
@@ -151,7 +152,7 @@ func withoutNames(dsns []string) (unnamed []string) {
 
 // formSet reports whether exactly these stores are configured as a set.
 func (s *session) formSet(ctx context.Context, dsns []string) bool {
-	store, err := storeset.Open(ctx, dsns)
+	store, err := storeset.Open(calllimit.With(ctx, s.callLimit), dsns)
 	if err != nil {
 		return false
 	}

@@ -22,7 +22,7 @@ import (
 func TestOutageErrorReportsCausePerStore(t *testing.T) {
 	set := "redis://" + testserver.Closed(t) + " redis://" + testserver.Closed(t) + " redis://" + testserver.Closed(t)
 	waiter := begin(t, set, "run", "key", "--", "true")
-	r := run(t, set, "run", "--wait", "1500ms", "key", "--", "true").expect(exit.Outage)
+	r := run(t, set, "run", "--fail-on-outage", "key", "--", "true").expect(exit.Outage)
 	eventually(t, time.Minute, "the wait message", func() bool { return strings.Contains(waiter.stderr.String(), `waiting for "key"`) })
 	notice, _, _ := strings.Cut(waiter.stderr.String(), "\n")
 	lines := strings.Split(strings.TrimSpace(r.stderr.String()), "\n")
@@ -125,7 +125,7 @@ func TestErrorsAreNotTruncated(t *testing.T) {
 
 func TestTLSTimeoutSuggestsPlaintextServer(t *testing.T) {
 	node := testserver.Redis(t) // without TLS
-	r := run(t, "rediss://"+node.Addr, "run", "--wait", "0", "key", "--", "true").expect(exit.Outage)
+	r := run(t, "rediss://"+node.Addr+"?dial_timeout=1m", "run", "--call-limit=300ms", "--wait", "0", "key", "--", "true").expect(exit.Outage)
 	if text := r.stderr.String(); !strings.Contains(text, "is TLS enabled") {
 		t.Errorf("the error does not mention TLS:\n%s", text)
 	}

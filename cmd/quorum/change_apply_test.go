@@ -13,9 +13,6 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
-// shortLeases keeps the wait of a change short, but leaves a loaded machine time to renew.
-var shortLeases = []string{"--max-ttl", "6s", "--ttl", "6s"}
-
 // awaitStderr waits until a process has written text to standard error.
 func (r *running) awaitStderr(text string) {
 	r.t.Helper()
@@ -36,12 +33,12 @@ func TestApplyStopsAtOldSetHoldersAndCanBeResumed(t *testing.T) {
 	t.Parallel()
 	all := directories(t, "a", "b", "c", "d", "e")
 	old, toNext := strings.Join(all[:3], " "), repeatFlag("--new-store", all...)
-	change := slices.Concat([]string{"change", "--max-ttl", "6s"}, toNext)
-	apply := slices.Concat(change, []string{"apply"})
+	change := slices.Concat([]string{"change", "--max-ttl", shortTTL.String()}, toNext)
+	apply := slices.Concat(change, []string{defaultLimit, "apply"})
 	behind := hold(t, old, "behind", slices.Concat(shortLeases, []string{"--label", "old nightly"})...)
 	follower := hold(t, old, "ahead", slices.Concat(shortLeases, toNext)...)
 
-	r := run(t, old, apply...).expect(exit.Held)
+	r := runUndisturbed(t, old, apply...).expect(exit.Held)
 	r.mentions("stopped at stage joining", "behind: held by old nightly", "quorum change apply again", "quorum change opened", "quorum change abandon")
 	if strings.Contains(r.stderr.String(), "followed the change: ahead") {
 		t.Errorf("a holder that follows the change is named: %s", r.stderr)
@@ -49,14 +46,14 @@ func TestApplyStopsAtOldSetHoldersAndCanBeResumed(t *testing.T) {
 	run(t, old, change...).expect(0).output("stage: joining")
 	behind.stillHolds()
 
-	r = begin(t, old, apply...)
+	r = begin(t, old, slices.Concat(change, []string{"--call-limit=3s", "apply"})...)
 	r.awaitStderr("for the leases of the old set to expire")
 	r.signal(syscall.SIGINT)
 	r.expect(exit.Signal + int(syscall.SIGINT)).mentions("run quorum change apply again to resume")
 
-	run(t, old, apply...).expect(0).output("reached stage opened", "stage: done", "replace the old configuration")
-	run(t, strings.Join(all, " "), "run", "--try", "--max-ttl", "6s", "--ttl", "6s", "ahead", "--", "true").expect(exit.Held)
-	if r := run(t, old, apply...).expect(0); r.stderr.String() != "" {
+	runUndisturbed(t, old, apply...).expect(0).output("reached stage opened", "stage: done", "replace the old configuration")
+	run(t, strings.Join(all, " "), shortJob("ahead")...).expect(exit.Held)
+	if r := runUndisturbed(t, old, apply...).expect(0); r.stderr.String() != "" {
 		t.Errorf("apply is not a no-op after the change: %s", r.stderr)
 	}
 	follower.stillHolds()
@@ -65,19 +62,19 @@ func TestApplyStopsAtOldSetHoldersAndCanBeResumed(t *testing.T) {
 func TestApplyIgnoresHoldersOfTheNewSet(t *testing.T) {
 	t.Parallel()
 	all := directories(t, "a", "b")
-	change := []string{"change", "--max-ttl", "6s", "--new-store", all[1]}
+	change := []string{"change", "--max-ttl", shortTTL.String(), "--new-store", all[1]}
 	run(t, all[0], append(change, "opened")...).expect(0)
 	holder := hold(t, all[1], "key", shortLeases...)
-	run(t, all[0], append(change, "apply")...).expect(0).output("stage: done", "shut down a\n")
+	runUndisturbed(t, all[0], append(change, defaultLimit, "apply")...).expect(0).output("stage: done", "shut down a\n")
 	holder.stillHolds()
 }
 
 func TestApplySucceedsIfAnotherRunOvertakesIt(t *testing.T) {
 	t.Parallel()
 	all := directories(t, "a", "b")
-	change := []string{"change", "--max-ttl", "2s", "--new-store", all[1]}
+	change := []string{"change", "--max-ttl", shortTTL.String(), "--new-store", all[1]}
 	run(t, all[0], append(change, "joining")...).expect(0)
-	overtaken := begin(t, all[0], append(change, "--wait", "2m", "apply")...)
+	overtaken := begin(t, all[0], append(change, "--call-limit=3s", "--wait", "2m", "apply")...)
 	overtaken.awaitStderr("checking that all holders")
 	overtaken.suspend()
 	run(t, all[0], append(change, "done")...).expect(0)
@@ -89,11 +86,11 @@ func TestChangeNamesTheRemedyIfTheNewStoresWereUsedTooEarly(t *testing.T) {
 	t.Parallel()
 	all := directories(t, "a", "b")
 	for _, store := range all {
-		run(t, store, "run", "--max-ttl", "2s", "--ttl", "2s", "key", "--", "true").expect(0)
+		run(t, store, shortJob("key")...).expect(0)
 	}
-	change := []string{"change", "--max-ttl", "2s", "--new-store", all[1]}
+	change := []string{"change", "--max-ttl", shortTTL.String(), "--new-store", all[1]}
 	run(t, all[0], change...).expect(exit.Mismatch).output("both sets are in use", "quorum init", "run quorum change apply")
-	run(t, all[0], append(change, "apply")...).expect(0).output("stage: done")
+	runUndisturbed(t, all[0], append(change, defaultLimit, "apply")...).expect(0).output("stage: done")
 }
 
 func TestApplyDoesNotAdvanceWithoutACompleteListing(t *testing.T) {
@@ -102,6 +99,6 @@ func TestApplyDoesNotAdvanceWithoutACompleteListing(t *testing.T) {
 	change := []string{"change", "--new-store", "redis://" + testserver.Redis(t).Addr + "?name=b"}
 	run(t, old, append(change, "joining")...).expect(0)
 	configureRedis(t, nodes[0], "acl", "setuser", "default", "-scan")
-	run(t, old, append(change, "--wait", "8s", "apply")...).expect(exit.Outage).mentions("stopped at stage joining", "without a complete list of the locks: a: ")
+	run(t, old, append(change, "--wait", "10s", "apply")...).expect(exit.Outage).mentions("stopped at stage joining", "without a complete list of the locks: a: ")
 	run(t, old, change...).expect(0).output("stage: joining")
 }

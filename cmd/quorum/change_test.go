@@ -19,12 +19,11 @@ import (
 )
 
 func TestChangeMigratesThroughAllStages(t *testing.T) {
+	t.Parallel()
 	all := directories(t, "a", "b", "c", "d")
 	old, next := strings.Join(all[:3], " "), strings.Join(all[1:], " ")
-	toNext := append([]string{"--max-ttl", "2s"}, repeatFlag("--new-store", all[1:]...)...)
-	job := func(flags ...string) []string {
-		return append(append([]string{"run", "--try", "--max-ttl", "2s", "--ttl", "2s"}, flags...), "key", "--", "true")
-	}
+	toNext := append([]string{"--max-ttl", shortTTL.String()}, repeatFlag("--new-store", all[1:]...)...)
+	job := func(flags ...string) []string { return shortJob(append(flags, "key")...) }
 	move := func(stage string) string {
 		return run(t, old, append(append([]string{"change"}, toNext...), stage)...).expect(0).stdout.String()
 	}
@@ -43,7 +42,7 @@ func TestChangeMigratesThroughAllStages(t *testing.T) {
 	run(t, old, append(append([]string{"status"}, toNext...), "key")...).expect(0)
 
 	r := run(t, old, append(append([]string{"change"}, toNext...), "opened")...).expect(0)
-	if text := r.stderr.String(); !strings.Contains(text, "waiting 2s for the leases of the old set to expire") {
+	if text := r.stderr.String(); !strings.Contains(text, "waiting 10s for the leases of the old set to expire") {
 		t.Errorf("the wait is not reported: %s", text)
 	}
 	run(t, old, job()...).expect(exit.Mismatch)
@@ -60,12 +59,13 @@ func TestChangeMigratesThroughAllStages(t *testing.T) {
 }
 
 func TestChangeCanBeAbandonedUntilOpened(t *testing.T) {
+	t.Parallel()
 	all := directories(t, "a", "b", "c", "d")
 	old := strings.Join(all[:3], " ")
-	toNext := append([]string{"change", "--max-ttl", "2s"}, repeatFlag("--new-store", all[1:]...)...)
+	toNext := append([]string{"change", "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", all[1:]...)...)
 	run(t, old, append(toNext, "joining")...).expect(0)
 	run(t, old, append(toNext, "abandon")...).expect(0)
-	run(t, old, "run", "--try", "--max-ttl", "2s", "--ttl", "2s", "key", "--", "true").expect(0)
+	run(t, old, shortJob("key")...).expect(0)
 	run(t, old, append(toNext, "opened")...).expect(0)
 	if r := run(t, old, append(toNext, "abandon")...).expect(exit.Mismatch); !strings.Contains(r.stderr.String(), "complete it") {
 		t.Errorf("the error does not explain that it is too late to abandon: %s", r.stderr)
@@ -100,7 +100,7 @@ func TestChangeCommandRejectsInvalidChanges(t *testing.T) {
 // An operator replaces a server by adding a file on each machine. Cron jobs that use the
 // system-wide stores keep working from before the change until the old server is removed.
 func TestCronJobsContinueDuringMembershipChange(t *testing.T) {
-	const maxTTL = "8s" // the change waits this long once
+	maxTTL := shortTTL.String() // the change waits this long once
 	nodes, old := newRedisSet(t, 3, "--max-ttl", maxTTL)
 	dsns := append(strings.Fields(old)[1:], fmt.Sprintf("redis://%s/0?name=d", testserver.Redis(t).Addr))
 	newFile := filepath.Join(filepath.Dir(systemFile), "new-stores")

@@ -27,6 +27,7 @@ func newDoctor() *cobra.Command {
 cannot vote or reject writes, unsafe server settings, high latency, clock drift relative to
 this machine, and missing permissions to read, write or list locks.
 
+A finding about latency or clocks is reported only if a second examination has one too.
 Writes are tested with a reserved key, and only in stores that are already in use.
 
 Exit codes:
@@ -68,6 +69,7 @@ type finding struct {
 	store    string       // empty if the finding concerns the whole set
 	text     string       // what was found, and what to do next
 	kind     failure.Kind // empty unless the finding is a failure of the store
+	measured bool         // it is derived from response times
 }
 
 const (
@@ -82,46 +84,18 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return err
 	}
 	defer s.close(ctx)
-	members := s.store.Members()
-	samples := make([][]sample, len(members))
-	var last *quorum.Status
-	start := time.Now()
-	for i := range sampleCount {
-		if i > 2 && time.Since(start) > samplingLimit {
-			break
-		}
-		if i > 0 && !pause(ctx, sampleInterval) {
-			return ctx.Err()
-		}
-		began := time.Now()
-		if last, err = s.Inspect(ctx, "quorum"); err != nil { // the key is irrelevant
-			return err
-		}
-		for k, store := range last.Stores {
-			if store.Err == nil {
-				samples[k] = append(samples[k], sample{took: store.Took, local: began.Add(store.Took / 2), server: store.State.Time})
-			}
+	findings, last, err := s.examine(ctx)
+	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.measured && f.severity != healthy }) {
+		// One stall of this machine looks like a slow store. New connections repeat the cost of connecting.
+		var second *session
+		if second, err = openSession(ctx, stores, io.Discard); err == nil {
+			defer second.close(ctx)
+			findings, last, err = second.examine(ctx)
 		}
 	}
-	list, err := s.List(ctx, 1)
 	if err != nil {
 		return err
 	}
-	findings := []finding{votingFinding(last)}
-	if text := view.LossText(last); text != "" {
-		findings = append(findings, finding{severity: warning, text: text})
-	}
-	if text := s.unfinishedChangeNote(ctx); text != "" {
-		findings = append(findings, finding{severity: warning, text: text})
-	}
-	if text := s.longHoldNote(ctx, list); text != "" {
-		findings = append(findings, finding{severity: healthy, text: text}) // a long hold may be intended
-	}
-	for k, store := range last.Stores {
-		findings = append(findings, storeFindings(last, store, members[k], samples[k], list.Stores[k].Err)...)
-	}
-	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, defaultCallLimit))...)
-	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
 	if asJSON {
 		err = printDiagnosisJSON(stdout, findings)
 	} else {
@@ -136,6 +110,50 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return exit.Silent(exit.Failed)
 	}
 	return nil
+}
+
+// examine samples the stores, and returns the findings, most severe first, and the last status.
+func (s *session) examine(ctx context.Context) (findings []finding, last *quorum.Status, err error) {
+	members := s.store.Members()
+	samples := make([][]sample, len(members))
+	start := time.Now()
+	for i := range sampleCount {
+		if i > 2 && time.Since(start) > samplingLimit {
+			break
+		}
+		if i > 0 && !pause(ctx, sampleInterval) {
+			return nil, nil, ctx.Err()
+		}
+		began := time.Now()
+		if last, err = s.Inspect(ctx, "quorum"); err != nil { // the key is irrelevant
+			return nil, nil, err
+		}
+		for k, store := range last.Stores {
+			if store.Err == nil {
+				samples[k] = append(samples[k], sample{took: store.Took, local: began.Add(store.Took / 2), server: store.State.Time})
+			}
+		}
+	}
+	list, err := s.List(ctx, 1)
+	if err != nil {
+		return nil, nil, err
+	}
+	findings = []finding{votingFinding(last)}
+	if text := view.LossText(last); text != "" {
+		findings = append(findings, finding{severity: warning, text: text})
+	}
+	if text := s.unfinishedChangeNote(ctx); text != "" {
+		findings = append(findings, finding{severity: warning, text: text})
+	}
+	if text := s.longHoldNote(ctx, list); text != "" {
+		findings = append(findings, finding{severity: healthy, text: text}) // a long hold may be intended
+	}
+	for k, store := range last.Stores {
+		findings = append(findings, storeFindings(last, store, members[k], samples[k], list.Stores[k].Err)...)
+	}
+	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, defaultCallLimit))...)
+	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
+	return findings, last, nil
 }
 
 // longHoldNote returns the [stuckHolderNote] for all locks. first is a listing of at most one.
@@ -175,11 +193,11 @@ func storeFindings(set *quorum.Status, status quorum.StoreStatus, store quorum.S
 	}
 	switch {
 	case status.Err != nil:
-		all = append(all, finding{problem, status.Name, view.DescribeStore(view.Terminal{}, set, status), view.KindOf(status)})
+		all = append(all, finding{severity: problem, store: status.Name, text: view.DescribeStore(view.Terminal{}, set, status), kind: view.KindOf(status)})
 	case !view.Votes(status):
-		all = append(all, finding{warning, status.Name, view.DescribeStore(view.Terminal{}, set, status), view.KindOf(status)})
+		all = append(all, finding{severity: warning, store: status.Name, text: view.DescribeStore(view.Terminal{}, set, status), kind: view.KindOf(status)})
 	case status.ValuesErr != nil:
-		all = append(all, finding{warning, status.Name, view.ValuesText(status), failure.Of(status.ValuesErr)})
+		all = append(all, finding{severity: warning, store: status.Name, text: view.ValuesText(status), kind: failure.Of(status.ValuesErr)})
 	}
 	if status.ProbeErr != nil {
 		add(warning, "cannot test whether the store accepts writes: %s", view.RootCause(status.Name, status.ProbeErr))
@@ -191,7 +209,15 @@ func storeFindings(set *quorum.Status, status quorum.StoreStatus, store quorum.S
 	}
 	if status.Err == nil && listed != nil {
 		text := "cannot list keys, so quorum list may be incomplete: " + view.RootCause(status.Name, listed)
-		all = append(all, finding{warning, status.Name, text, failure.Of(listed)})
+		all = append(all, finding{severity: warning, store: status.Name, text: text, kind: failure.Of(listed)})
+	}
+	return append(all, timingFindings(status.Name, samples)...)
+}
+
+// timingFindings returns the findings about the latency and the clock of one store.
+func timingFindings(store string, samples []sample) (all []finding) {
+	add := func(s severity, format string, args ...any) {
+		all = append(all, finding{severity: s, store: store, text: fmt.Sprintf(format, args...), measured: true})
 	}
 	if len(samples) > 0 {
 		median, worst := roundTrips(samples)
@@ -305,13 +331,13 @@ func ttlFindings(members []quorum.Store, samples [][]sample, callLimit time.Dura
 		return nil // no store responded
 	}
 	if 2*slowest > callLimit {
-		return []finding{{severity: warning, text: fmt.Sprintf("the slowest response took %v, and calls time out after %v: "+
+		return []finding{{severity: warning, measured: true, text: fmt.Sprintf("the slowest response took %v, and calls time out after %v: "+
 			"check the network and the load, or increase --call-limit (CallLimit in the Go API)", roundDuration(slowest), callLimit)}}
 	}
 	const step = 100 * time.Millisecond
 	ttl := max(minTTL, (2*slowest*time.Duration(len(members)+1) + step - 1).Truncate(step))
 	if ttl > defaultTTL {
-		return []finding{{severity: warning, text: fmt.Sprintf("the measured latency requires a TTL of at least %v, which exceeds the default of %v; increase --ttl", ttl, defaultTTL)}}
+		return []finding{{severity: warning, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v, which exceeds the default of %v; increase --ttl", ttl, defaultTTL)}}
 	}
-	return []finding{{severity: healthy, text: fmt.Sprintf("the measured latency requires a TTL of at least %v; the default of %v also allows for pauses", ttl, defaultTTL)}}
+	return []finding{{severity: healthy, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v; the default of %v also allows for pauses", ttl, defaultTTL)}}
 }

@@ -93,3 +93,18 @@ func TestDoctorReportsListingFailures(t *testing.T) {
 		t.Errorf("got %+v", found)
 	}
 }
+
+func TestDoctorIgnoresOneStallButNotSlowConnections(t *testing.T) {
+	t.Parallel()
+	nodes, _ := newRedisSet(t, 1)
+	proxy := testserver.NewProxy(t, nodes[0].Addr)
+	set := "redis://" + proxy.Addr + "?name=a"
+	proxy.Silence()
+	stalled := begin(t, set, "doctor")
+	time.Sleep(testCallLimit / 2)
+	proxy.Resume()
+	stalled.expect(0)
+
+	proxy.Cold(4 * time.Second)
+	run(t, set, "doctor").expect(70).output("warning  the ")
+}

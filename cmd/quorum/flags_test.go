@@ -15,9 +15,9 @@ func TestCallLimitAllowsForSlowConnections(t *testing.T) {
 	t.Parallel()
 	nodes, _ := newRedisSet(t, 1)
 	proxy := testserver.NewProxy(t, nodes[0].Addr)
-	proxy.Cold(1200 * time.Millisecond)
+	proxy.Cold(2500 * time.Millisecond) // exceeds the default timeouts of the Redis client too
 	set := "redis://" + proxy.Addr + "/0?name=a"
-	run(t, set, "run", "--try", "early", "--", "true").expect(exit.Outage).mentions("--call-limit")
+	run(t, set, "run", "--try", defaultLimit, "early", "--", "true").expect(exit.Outage).mentions("--call-limit")
 	var all []*running
 	for _, line := range []string{"run --ttl 1m --try a -- true", "run --ttl 1m --try --once 1 b -- true", "force --yes c", "status", "list"} {
 		args := strings.Fields(line)
@@ -33,7 +33,7 @@ func TestAdministrativeCommandsHonorCallLimit(t *testing.T) {
 	proxy.Cold(1200 * time.Millisecond)
 	set := "redis://" + proxy.Addr + "?name=a"
 	run(t, set, "init", "--call-limit=20s", "--yes").expect(0)
-	run(t, set, "status").expect(exit.Outage).output("--call-limit")
+	run(t, set, "status", defaultLimit).expect(exit.Outage).output("--call-limit")
 	run(t, set, "status", "--call-limit=20s").expect(0)
 	run(t, set, "doctor", "--call-limit=20s").output("ok       quorum available")
 	run(t, set, "change", "--call-limit=20s", "--new-store=redis://"+testserver.Redis(t).Addr, "joining").expect(0)

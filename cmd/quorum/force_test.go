@@ -8,8 +8,9 @@ import (
 )
 
 func TestForceReleasesHeldLock(t *testing.T) {
+	t.Parallel()
 	set := stores(t)
-	holder := hold(t, set, "key", "--ttl", "3s", "--label", "worker")
+	holder := hold(t, set, "key", "--ttl", shortTTL.String(), "--label", "worker")
 	if r := run(t, set, "force", "key").expect(64); !strings.Contains(r.stderr.String(), "key is held by worker") {
 		t.Errorf("force without --yes does not name the holder: %q", r.stderr)
 	}

@@ -117,7 +117,8 @@ func TestMinHoldKeepsLockAfterChildExits(t *testing.T) {
 // This test runs a cron job on three machines with a clock skew of 0.3 s. The job finishes before
 // the next machine starts it.
 func TestShortJobRunsOncePerTick(t *testing.T) {
-	ticks, hold := soak.Pick(2, 100), soak.Pick(8*time.Second, 3*time.Second)
+	t.Parallel()
+	ticks, hold := soak.Pick(2, 100), soak.Pick(shortTTL, 3*time.Second)
 	for name, restart := range map[string]bool{"all servers up": false, "a server restarts between ticks": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -223,8 +224,8 @@ func TestLossKillsProcessTreeBeforeLeaseExpires(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 3)
 	file := filepath.Join(t.TempDir(), "pids")
-	const ttl = 12 * time.Second // the margin leaves several seconds for killing the processes
-	r := begin(t, set, "run", "--ttl", ttl.String(), "--margin", "6s", "--grace", "200ms", "key", "--", "sh", "-c", processTree(file))
+	const ttl = 20 * time.Second // the margin leaves several seconds for killing the processes
+	r := begin(t, set, "run", "--ttl", ttl.String(), "--margin", "9s", "--grace", "200ms", "key", "--", "sh", "-c", processTree(file))
 	all := pids(t, file, processTreeSize)
 	nodes[0].Stop()
 	nodes[1].Stop()
@@ -248,7 +249,7 @@ func TestLossKillsProcessTreeBeforeLeaseExpires(t *testing.T) {
 func TestChildGetsItsGracePeriod(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 1)
-	r := begin(t, set, "run", "--ttl", "12s", "--margin", "6s", "--grace", "5s", "key", "--", "sh", "-c",
+	r := begin(t, set, "run", "--ttl", "20s", "--margin", "10s", "--grace", "9s", "key", "--", "sh", "-c",
 		`trap 'sleep 0.2; echo cleaned up; exit 0' TERM; echo started; while :; do sleep 0.01; done`)
 	eventually(t, time.Minute, "the child to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
 	nodes[0].Stop()
@@ -260,7 +261,7 @@ func TestChildGetsItsGracePeriod(t *testing.T) {
 func TestLossOverridesChildExitCode(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 1)
-	r := begin(t, set, "run", "--ttl", "6s", "--margin", "3s", "key", "--", "sh", "-c", `trap 'exit 0' TERM; echo started; while :; do sleep 0.01; done`)
+	r := begin(t, set, "run", "--ttl", shortTTL.String(), "--margin", "3s", "key", "--", "sh", "-c", `trap 'exit 0' TERM; echo started; while :; do sleep 0.01; done`)
 	eventually(t, time.Minute, "the child to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
 	nodes[0].Stop()
 	r.expect(exit.Lost)
@@ -279,7 +280,7 @@ func TestPartitionedChildExitsBeforeTheNextStarts(t *testing.T) {
 		proxied = strings.Replace(proxied, addr, p.Addr, 1)
 	}
 	beats, started := filepath.Join(t.TempDir(), "beats"), filepath.Join(t.TempDir(), "started")
-	first := begin(t, proxied, "run", "--ttl", "8s", "--margin", "4s", "--grace", "200ms", "key", "--", "sh", "-c",
+	first := begin(t, proxied, "run", "--ttl", "14s", "--margin", "7s", "--grace", "200ms", defaultLimit, "key", "--", "sh", "-c",
 		`trap "" TERM; while :; do date +%s%N >`+beats+`.new; mv `+beats+`.new `+beats+`; sleep 0.005; done`)
 	eventually(t, time.Minute, "the first child to start", func() bool { _, err := os.Stat(beats); return err == nil })
 	second := begin(t, set, "run", "key", "--", "sh", "-c", "date +%s%N >"+started)

@@ -107,7 +107,7 @@ func TestInitWaitsForServersToStart(t *testing.T) {
 	}
 	var waiting []*running
 	for range 3 {
-		waiting = append(waiting, begin(t, set, "init", "--yes"))
+		waiting = append(waiting, begin(t, set, "init", "--yes", "--call-limit=3s")) // the notice follows two call limits
 	}
 	eventually(t, time.Minute, "init to report why it is waiting", func() bool {
 		_, why, found := strings.Cut(waiting[0].stderr.String(), "for all stores to respond")
@@ -124,13 +124,14 @@ func TestInitWaitsForServersToStart(t *testing.T) {
 // A deployment grows from one server to three and then five. The error includes the command for
 // each change.
 func TestInitSuggestsChangeCommandWhenSetGrows(t *testing.T) {
+	t.Parallel()
 	var dsns []string
 	for range 5 {
 		dsns = append(dsns, "redis://"+testserver.Redis(t).Addr)
 	}
 	set := func(n int) string { return strings.Join(dsns[:n], " ") }
-	with := func(args ...string) []string { return append(args, "--max-ttl", "2s") }
-	job := append(with("run", "--ttl", "2s", "--try", "key"), "--", "true")
+	with := func(args ...string) []string { return append(args, "--max-ttl", shortTTL.String()) }
+	job := shortJob("key")
 	run(t, set(1), with("init", "--yes")...).expect(0)
 	run(t, set(1), job...).expect(0)
 	for _, n := range []int{3, 5} {
@@ -139,7 +140,7 @@ func TestInitSuggestsChangeCommandWhenSetGrows(t *testing.T) {
 		if !found {
 			t.Fatalf("init of %d stores does not suggest a change command:\n%s", n, r.stderr)
 		}
-		run(t, set(n), strings.Fields(line)...).expect(0)
+		runUndisturbed(t, set(n), append(strings.Fields(line), defaultLimit)...).expect(0)
 		if r := run(t, set(n), job...).expect(0); r.stderr.String() != "" {
 			t.Errorf("unexpected stderr after migrating to %d stores: %s", n, r.stderr)
 		}

@@ -19,7 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
@@ -48,6 +47,7 @@ func testMain(m *testing.M) int {
 			_ = os.Unsetenv(name)
 		}
 	}
+	_ = os.Setenv(callLimitVariable, testCallLimit.String())
 	// A shell that starts the tests in the background makes them ignore SIGINT, and
 	// quorum would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP)
@@ -89,11 +89,33 @@ func (b *buffer) String() string {
 	return b.text.String()
 }
 
+// outputFile is the path of a file that receives the output of a process. Unlike a pipe, it is
+// complete as soon as the process has exited, even if a daemon keeps it open.
+type outputFile string
+
+// newOutputFile creates a file that testMain removes.
+func newOutputFile(t *testing.T) *os.File {
+	t.Helper()
+	file, err := os.CreateTemp(filepath.Dir(binary), "output")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func (f outputFile) String() string {
+	text, err := os.ReadFile(string(f))
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
+}
+
 // running is a quorum process started by a test.
 type running struct {
 	*exec.Cmd
 	t              *testing.T
-	stdout, stderr *buffer
+	stdout, stderr outputFile
 	ended          chan struct{}
 	began          time.Time
 	took           time.Duration
@@ -124,33 +146,27 @@ func newRedisSet(t *testing.T, count int, flags ...string) ([]*testserver.RedisN
 // begin starts quorum, with stores in QUORUM_STORES unless set is empty.
 func begin(t *testing.T, set string, args ...string) *running {
 	t.Helper()
-	r := &running{
-		Cmd: exec.Command(binary, args...), t: t, stdout: &buffer{}, stderr: &buffer{}, ended: make(chan struct{}), code: -1,
-	}
-	if r.Env = os.Environ(); set != "" {
-		r.Env = append(r.Env, storeset.Variable+"="+set)
-	}
-	r.Stdout, r.Stderr = r.stdout, r.stderr
-	r.WaitDelay = 100 * time.Millisecond               // a daemon may keep the output open
-	r.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that signals do not seem to come from the keyboard
-	r.start()
-	return r
+	return start(t, exec.Command(binary, args...), environment(set, args...))
 }
 
-func (r *running) start() {
-	r.t.Helper()
+// start starts a process that is killed when the test ends.
+func start(t *testing.T, cmd *exec.Cmd, env []string) *running {
+	t.Helper()
+	stdout, stderr := newOutputFile(t), newOutputFile(t)
+	defer stdout.Close()
+	defer stderr.Close()
+	r := &running{Cmd: cmd, t: t, stdout: outputFile(stdout.Name()), stderr: outputFile(stderr.Name()), ended: make(chan struct{}), code: -1}
+	r.Env, r.Stdout, r.Stderr = env, stdout, stderr
+	r.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that signals do not seem to come from the keyboard
 	r.began = time.Now()
 	if err := r.Start(); err != nil {
 		r.t.Fatal(err)
 	}
 	go func() {
 		defer close(r.ended)
-		err := r.Wait()
+		_ = r.Wait()
 		r.took = time.Since(r.began)
 		r.code = shellCode(r.ProcessState)
-		if err != nil && !errors.Is(err, exec.ErrWaitDelay) && r.code == 0 {
-			r.code = -1
-		}
 	}()
 	r.t.Cleanup(func() {
 		select {
@@ -160,6 +176,7 @@ func (r *running) start() {
 			<-r.ended
 		}
 	})
+	return r
 }
 
 // shellCode returns the exit code that a shell would report for a process.
@@ -279,6 +296,7 @@ func pids(t *testing.T, file string, count int) []int {
 	})
 	t.Cleanup(func() {
 		for _, pid := range found {
+			_ = syscall.Kill(-pid, syscall.SIGKILL) // the children of a session leader
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	})

@@ -117,8 +117,9 @@ type queuedWrite struct {
 const (
 	// writeQueue is the maximum number of pending writes. Further writes are dropped.
 	writeQueue = 256
-	// flushLimit bounds the wait for pending writes at exit.
-	flushLimit = 200 * time.Millisecond
+	// flushLimit bounds the wait for pending writes at exit. It is reached only if standard error is
+	// blocked, and long enough that a loaded machine does not lose the final error message.
+	flushLimit = 5 * time.Second
 )
 
 func newBackgroundWriter(file *os.File) *backgroundWriter {

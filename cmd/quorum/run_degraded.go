@@ -4,11 +4,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 )
 
 const (
@@ -20,22 +20,28 @@ const (
 	maxRestartPollInterval = 2 * time.Second
 )
 
-// reportLastingDegradation is like reportDegraded, but stays silent about a store that is merely
-// restarting, because cron mails any output. It waits for the store to return for restartAllowance,
-// or until running is canceled, so it never delays the exit.
+// reportLastingDegradation is like reportDegraded, but stays silent about a store that may merely be
+// restarting, because cron mails any output. It reports such a store only if it is still unavailable
+// after restartAllowance. It gives up when running is canceled, so it never delays the exit.
 func (s *session) reportLastingDegradation(ctx, running context.Context) {
 	stores := s.storeStatuses(ctx)
-	mismatched := func(store quorum.StoreStatus) bool { return errors.Is(store.Err, quorum.ErrMismatch) }
-	running, cancel := context.WithTimeout(running, restartAllowance)
-	defer cancel()
-	wait := restartPollInterval
-	for degradedText(stores) != "" && !slices.ContainsFunc(stores, mismatched) && pause(running, wait) {
-		wait = min(2*wait, maxRestartPollInterval)
-		if latest := s.storeStatuses(running); running.Err() == nil {
-			stores = latest
+	end, wait := time.Now().Add(restartAllowance), restartPollInterval
+	for degradedText(stores) != "" && !slices.ContainsFunc(stores, needsRepair) && time.Now().Before(end) {
+		if !pause(running, wait) {
+			return
+		}
+		if stores, wait = s.storeStatuses(running), min(2*wait, maxRestartPollInterval); running.Err() != nil {
+			return
 		}
 	}
 	if text := degradedText(stores); text != "" {
 		message(s.reporter.stderr, "%s", text)
 	}
+}
+
+// needsRepair reports whether a store has failed in a way that no restart explains. A server that is
+// shutting down may also abort a TLS handshake or reject writes.
+func needsRepair(store quorum.StoreStatus) bool {
+	return slices.Contains([]failure.Kind{failure.Mismatch, failure.Duplicate, failure.Authentication, failure.Permission, failure.Unsupported},
+		failure.Of(store.Err))
 }

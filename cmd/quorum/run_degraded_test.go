@@ -17,15 +17,17 @@ import (
 func TestUnattendedJobWarnsOnlyAboutALastingOutage(t *testing.T) {
 	for name, c := range map[string]struct {
 		outage, job time.Duration
+		cause       error
 		warned      bool
 	}{
-		"restart":         {5 * time.Second, time.Minute, false},
-		"long outage":     {time.Minute, time.Hour, true},
-		"job exits first": {5 * time.Second, time.Second, true},
+		"restart":         {5 * time.Second, time.Minute, nil, false},
+		"long outage":     {time.Minute, time.Hour, nil, true},
+		"job exits first": {5 * time.Second, time.Second, nil, false},
+		"needs repair":    {5 * time.Second, time.Second, quorum.ErrUnsupported, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				down := storetest.Spoil(memstore.New("a"), storetest.Always(storetest.Fail(nil)))
+				down := storetest.Spoil(memstore.New("a"), storetest.Always(storetest.Fail(c.cause)))
 				defer down.Close()
 				store, err := quorum.Combine(quorum.Consensus(), down, memstore.New("b"), memstore.New("c"))
 				if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/machinestores/livesets"
 )
 
@@ -162,7 +163,7 @@ func specOf(flags *storeset.Flags) (*livesets.Spec, error) {
 
 // apply passes an edit to the Locker. If it returns an error, nothing has changed.
 func (w *fileWatcher) apply(ctx context.Context, c configuredSets) error {
-	ctx, cancel := context.WithTimeout(ctx, scaled(editLimit, w.session.callLimit))
+	ctx, cancel := context.WithTimeout(calllimit.With(ctx, w.session.callLimit), scaled(editLimit, w.session.callLimit))
 	defer cancel()
 	limited := w.flags
 	u, err := w.session.sets.Prepare(ctx, c.current, c.next, func() (_ *livesets.Set, err error) {
@@ -202,11 +203,7 @@ func (w *fileWatcher) withCredentials(live *livesets.Set, edited *livesets.Spec)
 
 // open opens the new set.
 func (w *fileWatcher) open(ctx context.Context, c configuredSets) (*livesets.Set, error) {
-	limits, err := w.flags.stores.callOptions()
-	if err != nil {
-		return nil, err
-	}
-	set, err := openStoreSet(ctx, c.nextFlags, w.flags.ttl, w.session.reporter, append(limits, w.session.options...)...)
+	set, err := openStoreSet(ctx, c.nextFlags, &w.flags.stores, w.flags.ttl, w.session.reporter, w.session.options...)
 	if err != nil {
 		return nil, err
 	}

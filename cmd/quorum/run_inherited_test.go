@@ -3,7 +3,6 @@
 package main
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -13,19 +12,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 )
 
 // beginAfter starts a shell that runs prelude and then replaces itself with quorum.
 func beginAfter(t *testing.T, set, prelude string, args ...string) *running {
 	t.Helper()
 	cmd := exec.Command("sh", append([]string{"-c", prelude + "\nexec \"$@\"", "sh", binary}, args...)...)
-	r := &running{Cmd: cmd, t: t, stdout: &buffer{}, stderr: &buffer{}, ended: make(chan struct{}), code: -1}
-	r.Env = append(os.Environ(), storeset.Variable+"="+set)
-	r.Stdout, r.Stderr, r.WaitDelay = r.stdout, r.stderr, 100*time.Millisecond
-	r.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	r.start()
-	return r
+	return start(t, cmd, environment(set, args...))
 }
 
 func TestRunStopsOnlyItsOwnCommand(t *testing.T) {
@@ -84,4 +77,13 @@ func TestCtrlCAbortsCallingScriptWithProcessSubstitution(t *testing.T) {
 	s.waitFor("$ ")
 	s.send("echo code $?\n")
 	s.waitFor("code 130")
+}
+
+func TestCommandInheritsOnlyTheUsersDescriptors(t *testing.T) {
+	t.Parallel()
+	const list = "ls /proc/$$/fd; echo end"
+	r := beginAfter(t, stores(t), "exec 3</dev/null 4</dev/null; sh -c '"+list+"'", "run", "key", "--", "sh", "-c", list).expect(0)
+	if lists := strings.Split(r.stdout.String(), "end\n"); len(lists) != 3 || lists[0] != lists[1] {
+		t.Errorf("the descriptors without and with quorum are %q, want the same", lists)
+	}
 }

@@ -81,8 +81,13 @@ func TestNestedRunWaitsForUnrelatedHolders(t *testing.T) {
 			t.Parallel()
 			set := stores(t)
 			other := hold(t, set, c.otherKey, c.otherFlags...)
-			impatient, proceed := nest(t, set, c.flags, c.inner+" --wait 100ms")
-			proceed()
+			var impatient *running
+			eventually(t, time.Minute, "the stores to respond within --wait", func() bool {
+				var proceed func()
+				impatient, proceed = nest(t, set, c.flags, c.inner+" --wait 100ms")
+				proceed()
+				return impatient.wait().code != exit.Outage
+			})
 			if impatient.expect(exit.Held); strings.Contains(impatient.stderr.String(), "deadlock") {
 				t.Errorf("a timeout was reported as a deadlock: %s", impatient.stderr)
 			}

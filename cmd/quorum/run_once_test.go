@@ -94,7 +94,7 @@ func TestTickOf(t *testing.T) {
 func TestOnceRecordsSuccessAfterOutage(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
 	mark := filepath.Join(t.TempDir(), "go")
-	r := begin(t, set, "run", "--ttl", "1m", "--once", "1", "job", "--", "sh", "-c", "echo started; until [ -e "+mark+" ]; do sleep 0.1; done")
+	r := begin(t, set, "run", "--ttl", "1m", defaultLimit, "--once", "1", "job", "--", "sh", "-c", "echo started; until [ -e "+mark+" ]; do sleep 0.1; done")
 	eventually(t, time.Minute, "the child to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
 	for _, n := range nodes[:2] {
 		n.Stall()
@@ -114,7 +114,7 @@ func TestOnceRecordsSuccessAfterOutage(t *testing.T) {
 func TestSignalInterruptsOnceDuringOutage(t *testing.T) {
 	nodes, set := newRedisSet(t, 3, "--max-ttl", "10m")
 	mark := filepath.Join(t.TempDir(), "go")
-	r := begin(t, set, "run", "--ttl", "10m", "--max-ttl", "10m", "--once", "1", "job", "--",
+	r := begin(t, set, "run", "--ttl", "10m", "--max-ttl", "10m", defaultLimit, "--once", "1", "job", "--",
 		"sh", "-c", "trap '' TERM; echo started; until [ -e "+mark+" ]; do sleep 0.1; done")
 	eventually(t, time.Minute, "the child to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
 	for _, n := range nodes[:2] {
@@ -217,7 +217,7 @@ func TestOnceToleratesMachineAndServerFailures(t *testing.T) {
 						outcome = "fail"
 					}
 					id := fmt.Sprintf("%d-%d-%d", m, tick, try)
-					r := begin(t, set, "run", "--once", fmt.Sprint("tick ", tick), "--wait", "30s", "--ttl", "3s", "--max-ttl", "4s", "invoices",
+					r := begin(t, set, "run", "--once", fmt.Sprint("tick ", tick), "--wait", "30s", "--ttl", "3s", "--max-ttl", "4s", defaultLimit, "invoices",
 						"--", "sh", "-c", "cd "+dir+"; "+onceJob, "job", fmt.Sprint(tick), outcome, id)
 					<-r.ended
 					if r.code == 0 {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/creack/pty"
 
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
@@ -124,7 +124,7 @@ func TestSuspendedJobKeepsLockAndResumes(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
 	s := startShell(t, set)
-	s.send(`"$q" run --ttl 4s key -- sh -c 'echo start''ed; read -r line; echo "got $line"; exit 3'` + "\n")
+	s.send(`"$q" run --ttl 10s key -- sh -c 'echo start''ed; read -r line; echo "got $line"; exit 3'` + "\n")
 	s.waitFor("started")
 	s.send("\x1a")
 	s.waitFor("Stopped")
@@ -132,7 +132,7 @@ func TestSuspendedJobKeepsLockAndResumes(t *testing.T) {
 	s.clear()
 	s.send("echo shell has ter''minal\n") // the shell has its terminal back
 	s.waitFor("shell has terminal")
-	run(t, set, "run", "--wait", "5s", "key", "--", "true").expect(exit.Held) // the lock stays held for longer than its TTL
+	run(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held) // the lock stays held for longer than its TTL
 	s.send("fg\n")
 	time.Sleep(50 * time.Millisecond) // the child gets the line even if it is typed ahead
 	s.send("input\n")
@@ -148,7 +148,7 @@ func TestStoppedJobThatLostItsLockDoesNotContinue(t *testing.T) {
 	set := stores(t)
 	mark := filepath.Join(t.TempDir(), "continued")
 	s := startShell(t, set)
-	s.send(`"$q" run --ttl 4s key -- sh -c 'trap "touch ` + mark + `" TERM CONT; echo start''ed; read -r line; touch ` + mark + `'` + "\n")
+	s.send(`"$q" run --ttl 10s key -- sh -c 'trap "touch ` + mark + `" TERM CONT; echo start''ed; read -r line; touch ` + mark + `'` + "\n")
 	s.waitFor("started")
 	s.send("\x1a")
 	s.waitFor("Stopped")
@@ -205,16 +205,22 @@ func TestBackgroundJobStopsOnTerminalRead(t *testing.T) {
 func TestRunWorksWithPager(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "less")
-	set := stores(t)
-	s := startShell(t, set)
-	for _, line := range []string{`"$q" run --ttl 4s key -- seq 99999 | less`, `"$q" run --ttl 4s key -- sh -c 'seq 99999 | less'`} {
-		s.clear()
-		s.send(line + "\n")
-		s.waitFor("\n9")
-		run(t, set, "run", "--wait", "4500ms", "key", "--", "true").expect(exit.Held)
-		s.send("q")
-		s.waitFor("$ ")
-		awaitFree(t, set, "key")
+	for name, line := range map[string]string{
+		"after quorum":   `"$q" run --ttl 10s key -- seq 99999 | less`,
+		"in the command": `"$q" run --ttl 10s key -- sh -c 'seq 99999 | less'`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			set := stores(t)
+			s := startShell(t, set)
+			s.clear()
+			s.send(line + "\n")
+			s.waitFor("\n9")
+			run(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held)
+			s.send("q")
+			s.waitFor("$ ")
+			awaitFree(t, set, "key")
+		})
 	}
 }
 
@@ -247,7 +253,7 @@ func TestBlockedTerminalDoesNotDelayKillAfterLockLoss(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
 	file := filepath.Join(t.TempDir(), "pids")
-	s := startInTerminal(t, set, binary, "run", "--ttl", "6s", "key", "--", "sh", "-c", "echo started; echo $$ >"+file+"; exec sleep 1000")
+	s := startInTerminal(t, set, binary, "run", "--ttl", shortTTL.String(), "key", "--", "sh", "-c", "echo started; echo $$ >"+file+"; exec sleep 1000")
 	s.waitFor("started")
 	pid := pids(t, file, 1)[0]
 	s.send("\x13")

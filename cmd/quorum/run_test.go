@@ -43,14 +43,15 @@ func TestLockIsHeldUntilChildExits(t *testing.T) {
 }
 
 func TestKillingQuorumKillsTheChild(t *testing.T) {
+	t.Parallel()
 	set := stores(t)
 	file := filepath.Join(t.TempDir(), "pids")
-	r := begin(t, set, "run", "--ttl", "3s", "key", "--", "sh", "-c", "sleep 1000 & echo $$ $! >"+file+"; wait")
+	r := begin(t, set, "run", "--ttl", shortTTL.String(), "key", "--", "sh", "-c", "sleep 1000 & echo $$ $! >"+file+"; wait")
 	found := pids(t, file, 2)
 	r.signal(syscall.SIGKILL)
 	eventually(t, time.Minute, "the child and grandchild to exit", func() bool { return !alive(found[0]) && !alive(found[1]) })
 	eventually(t, time.Minute, "the lock to expire", func() bool {
-		return run(t, set, "run", "--try", "--ttl", "3s", "key", "--", "true").code == 0
+		return run(t, set, "run", "--try", "key", "--", "true").code == 0
 	})
 }
 
@@ -196,7 +197,11 @@ func TestFailureExitCodes(t *testing.T) {
 		{"unknown scheme", "nonsense://a", []string{"run", "key", "--", "true"}, 64},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := run(t, c.set, c.args...).expect(c.code)
+			start := run
+			if c.code == exit.Held {
+				start = runUndisturbed
+			}
+			r := start(t, c.set, c.args...).expect(c.code)
 			lines := strings.Split(strings.TrimSpace(r.stderr.String()), "\n")
 			if len(lines) != 1 || !strings.HasPrefix(lines[0], "quorum: ") {
 				t.Errorf("got %q, want one line that begins with \"quorum: \"", lines)
@@ -248,12 +253,12 @@ func TestWaitTimeoutDoesNotStartTheChild(t *testing.T) {
 	set := stores(t)
 	hold(t, set, "held")
 	mark := filepath.Join(t.TempDir(), "started")
-	r := run(t, set, "run", "--wait", "500ms", "held", "--", "touch", mark).expect(75)
+	r := runUndisturbed(t, set, "run", "--wait", "1s", "held", "--", "touch", mark).expect(75)
 	if _, err := os.Stat(mark); err == nil {
 		t.Error("the child started without the lock")
 	}
-	if r.took < 500*time.Millisecond {
-		t.Errorf("gave up after %v, before --wait expired", r.took)
+	if r.took < time.Second || !strings.Contains(r.stderr.String(), "(waited ") {
+		t.Errorf("gave up after %v, want a report of the whole --wait: %s", r.took, r.stderr)
 	}
 }
 

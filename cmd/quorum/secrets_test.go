@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 )
@@ -118,7 +119,7 @@ func TestCLIOutputContainsNoSecrets(t *testing.T) {
 		"postgres://user@" + closed + "/db?password=" + url.QueryEscape(secret), "postgres://" + escaped + "@" + closed + "/db?sslmode=no",
 		"redis://" + escaped + "@" + closed + "?no=1", "redis://:" + secret + "@" + closed, "redis:" + escaped + "@" + closed, escaped + "@" + closed,
 	} {
-		s.run(bad, "run", "--try", "--log", log, "key", "--", "true")
+		s.run(bad, "run", "--try", "--call-limit=1s", "--log", log, "key", "--", "true")
 	}
 	s.run(wrong, "doctor")
 	s.run("", "status", "--store", set)
@@ -161,11 +162,11 @@ func TestLibraryOutputContainsNoSecrets(t *testing.T) {
 		}
 	}
 	open := func(dsns []string, options ...quorum.Option) (*quorum.CombinedStore, *quorum.Locker) {
-		set, err := quorum.Open(t.Context(), dsns, redisstore.Opener())
+		set, err := quorum.Open(calllimit.With(t.Context(), testCallLimit), dsns, redisstore.Opener())
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := quorum.New(set, append(options,
+		l, err := quorum.New(set, append(options, quorum.CallLimit(testCallLimit),
 			quorum.Log(slog.New(slog.NewJSONHandler(&s.output, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			quorum.Observe(func(e quorum.Event) { show(e) }))...)
 		if err != nil {
@@ -193,7 +194,7 @@ func TestLibraryOutputContainsNoSecrets(t *testing.T) {
 	s.recordOwners()
 	<-lease.Context().Done()
 	show(lease.Err(), lease.Extend(t.Context(), time.Minute))
-	brief, err := l.Acquire(t.Context(), "brief", quorum.TTL(time.Second), quorum.NoRenew())
+	brief, err := l.Acquire(t.Context(), "brief", quorum.TTL(time.Second), quorum.CallLimit(0), quorum.NoRenew())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/machinestores/livesets"
 )
 
@@ -67,9 +68,13 @@ func (s *storeSet) address(store string) url.URL {
 	return url.URL{}
 }
 
-// openStoreSet opens the stores selected by flags. The Locker's TTL is at most MaxTTL, which is
-// also the default.
-func openStoreSet(ctx context.Context, flags *storeset.Flags, ttl time.Duration, r *reporter, options ...quorum.Option) (*storeSet, error) {
+// openStoreSet opens the stores selected by flags, with the call limit in common. The Locker's TTL is
+// at most MaxTTL, which is also the default.
+func openStoreSet(ctx context.Context, flags *storeset.Flags, common *storeFlags, ttl time.Duration, r *reporter, options ...quorum.Option) (*storeSet, error) {
+	limits, err := common.callOptions()
+	if err != nil {
+		return nil, err
+	}
 	found, err := flags.Find()
 	if err != nil {
 		return nil, err
@@ -83,15 +88,15 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, ttl time.Duration,
 	}
 	store, credentials, err := livesets.OpenStores(ctx, settings.Strategy(), found.DSNs,
 		func(ctx context.Context, s quorum.Strategy, dsns []string) (*quorum.CombinedStore, error) {
-			return storeset.OpenWith(ctx, s, dsns, flags.Wrap)
+			return storeset.OpenWith(calllimit.With(ctx, common.callLimit), s, dsns, flags.Wrap)
 		})
 	if err != nil {
 		return nil, err
 	}
-	common := settings.Options("ttl", "max_ttl", "order", "wait", "fail_on_outage", "min_hold", "shared", "label", // set by flags
+	configured := settings.Options("ttl", "max_ttl", "order", "wait", "fail_on_outage", "min_hold", "shared", "label", // set by flags
 		"renew_every", "no_renew", "expiring", "heartbeat") // the CLI controls renewal
-	options = append(append(common, quorum.TTL(min(cmp.Or(ttl, flags.MaxTTL), flags.MaxTTL)), quorum.MaxTTL(flags.MaxTTL)), options...)
-	locker, err := quorum.New(store, options...)
+	ttls := []quorum.Option{quorum.TTL(min(cmp.Or(ttl, flags.MaxTTL), flags.MaxTTL)), quorum.MaxTTL(flags.MaxTTL)}
+	locker, err := quorum.New(store, slices.Concat(configured, ttls, limits, options)...)
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
@@ -101,17 +106,12 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, ttl time.Duration,
 // openSets opens the set selected by flags and, during a membership change, the new set. Otherwise
 // to is nil.
 func openSets(ctx context.Context, flags *storeFlags, r *reporter, options ...quorum.Option) (from, to *storeSet, err error) {
-	limits, err := flags.callOptions()
-	if err != nil {
-		return nil, nil, err
-	}
-	options = append(limits, options...)
-	if from, err = openStoreSet(ctx, &flags.Flags, flags.ttl, r, options...); err != nil {
+	if from, err = openStoreSet(ctx, &flags.Flags, flags, flags.ttl, r, options...); err != nil {
 		return nil, nil, err
 	}
 	next, err := flags.Next(flags.next)
 	if next != nil && err == nil {
-		to, err = openStoreSet(ctx, next, flags.ttl, r, options...)
+		to, err = openStoreSet(ctx, next, flags, flags.ttl, r, options...)
 	}
 	return from, to, err
 }
@@ -253,12 +253,17 @@ func (s *session) storeStatuses(ctx context.Context) []quorum.StoreStatus {
 	return status.Stores
 }
 
-// Inspect wraps Locker.Inspect and adds the server's address to timeout errors.
+// Inspect wraps Locker.Inspect and calls explainTimeouts.
 func (s *session) Inspect(ctx context.Context, key string) (*quorum.Status, error) {
 	status, err := s.Locker.Inspect(ctx, key)
-	if err != nil {
-		return status, err
+	if err == nil {
+		s.explainTimeouts(status)
 	}
+	return status, err
+}
+
+// explainTimeouts adds the server's address, and whether it uses TLS, to the timeout errors in status.
+func (s *session) explainTimeouts(status *quorum.Status) {
 	for i := range status.Stores {
 		store := &status.Stores[i]
 		dsn := cmp.Or(s.set.address(store.Name), s.next.address(store.Name))
@@ -269,7 +274,6 @@ func (s *session) Inspect(ctx context.Context, key string) (*quorum.Status, erro
 			store.Err = view.OverTLS(store.Err)
 		}
 	}
-	return status, nil
 }
 
 // degradedText lists the stores that are unresponsive or belong to a different set. It omits

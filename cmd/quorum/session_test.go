@@ -88,27 +88,41 @@ func TestLocalStoreRequiresHomeDirectory(t *testing.T) {
 	}
 }
 
+func TestRoutineRestartWritesNothingToCronMail(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3)
+	across := hold(t, set, "across")
+	ending := hold(t, set, "ending")
+	nodes[0].Stop()
+	ending.stillHolds()
+	during := run(t, set, "run", "during", "--", "true").expect(0)
+	nodes[0].RestartEmpty()
+	after := run(t, set, "run", "after", "--", "true").expect(0)
+	across.stillHolds()
+	for _, r := range []*running{across, ending, during, after} {
+		if text := r.stderr.String(); text != "" {
+			t.Errorf("quorum %s wrote %q", strings.Join(r.Args[1:], " "), text)
+		}
+	}
+}
+
 func TestRunReportsUnavailableStores(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
+	const warning = "quorum: degraded: 2 of 3 stores available; no response from b"
 	nodes[1].Stop()
-	for _, c := range []struct {
-		flags []string
-		want  string
-	}{
-		{nil, "quorum: degraded: 2 of 3 stores available; no response from b\n"},
-		{[]string{"-E", "0"}, "quorum: degraded: 2 of 3 stores available; no response from b\n"},
-		{[]string{"--quiet"}, ""},
-	} {
-		if r := run(t, set, append(append([]string{"run"}, c.flags...), "key", "--", "true")...).expect(0); r.stderr.String() != c.want {
-			t.Errorf("%v: stderr = %q, want %q", c.flags, r.stderr, c.want)
-		}
+	startInTerminal(t, set, binary, "run", "interactive", "--", "cat").waitFor(warning)
+	nodes[1].Restart()
+	configureRedis(t, nodes[1], "config", "set", "requirepass", "unknown")
+	begin(t, set, "run", "-E", "0", "unattended", "--", "sleep", "1000").awaitStderr(warning)
+	if r := run(t, set, "run", "--quiet", "key", "--", "sleep", "0.2").expect(0); r.stderr.String() != "" {
+		t.Errorf("--quiet printed %q", r.stderr)
 	}
 	hold(t, set, "held")
 	nodes[1].Restart()
 	if r := run(t, set, "run", "--try", "--quiet", "held", "--", "true").expect(exit.Held); r.stderr.String() != "" {
 		t.Errorf("--quiet printed %q when the lock is held", r.stderr)
 	}
-	if r := run(t, set, "run", "--wait", "2500ms", "-E", "0", "held", "--", "true").expect(0); r.stderr.String() != "" {
+	if r := runUndisturbed(t, set, "run", "--wait", "2500ms", "-E", "0", "held", "--", "true").expect(0); r.stderr.String() != "" {
 		t.Errorf("-E 0 printed %q when the lock is held for the whole wait", r.stderr)
 	}
 }

@@ -68,12 +68,13 @@ func TestSignalDuringAcquisitionLeaksNoLockOrProcess(t *testing.T) {
 		rounds, limit = n, time.Now().Add(time.Hour)
 	}
 	_ = os.Unsetenv("QUORUM_TEST_ROUNDS") // quorum warns about unrecognized variables
+	useLongTTL(t)
 	set := stores(t)
 	store, err := storeset.Open(t.Context(), []string{strings.Replace(set, "file:", "file://", 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks, err := quorum.New(store)
+	locks, err := quorum.New(store, quorum.MaxTTL(10*time.Minute), quorum.CallLimit(testCallLimit))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func TestSignalDuringAcquisitionLeaksNoLockOrProcess(t *testing.T) {
 	adapting := func() bool { return (started == 0 || started == done) && done < 40 }
 	for ; (done < rounds && time.Now().Before(limit) || adapting()) && !t.Failed(); done++ {
 		mark := filepath.Join(marks, fmt.Sprint(done))
-		mine, err := locks.TryAcquire(t.Context(), "key")
+		mine, err := locks.Acquire(t.Context(), "key", quorum.Wait(time.Minute)) // the release may continue in the background
 		if err != nil {
 			t.Fatalf("round %d: the lock was not released: %v", done, err)
 		}

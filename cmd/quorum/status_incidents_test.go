@@ -5,9 +5,9 @@ package main
 import (
 	"encoding/json"
 	"io"
-	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +23,7 @@ import (
 func expectScreen(t *testing.T, set string, args []string, patterns ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(testContext(t), binary, args...)
-	cmd.Env = append(os.Environ(), "QUORUM_STORES="+set)
+	cmd.Env = environment(set, args...)
 	terminal, err := pty.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -123,6 +123,10 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 			}
 			limit := "--call-limit=" + tc.callLimit
 			expectScreen(t, set, []string{"status", limit}, "^quorum unavailable: 0 of", "^a  "+tc.row)
+			expectTop := regexp.MustCompile(strings.SplitN(tc.row, "(?s:", 2)[0]) // without the advice on standard error
+			if top := run(t, set, "top", limit).stdout.String(); !expectTop.MatchString(strings.Join(strings.Fields(top), " ")) {
+				t.Errorf("the output of quorum top does not match %s:\n%s", expectTop, top)
+			}
 			for command, kind := range map[string]failure.Kind{
 				"status":     decodeOutput[overviewJSON](t, run(t, set, "status", limit, "--json")).Stores[0].ErrorKind,
 				"status KEY": decodeStatus(t, run(t, set, "status", limit, "--json", "key").stdout.String()).Stores[0].ErrorKind,
@@ -137,7 +141,6 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 
 func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 	useLongTTL(t)
-	t.Setenv("QUORUM_CALL_LIMIT", "20s")
 	nodes, set := newRedisSet(t, 3)
 	expectScreen(t, set, []string{"status"}, "^quorum available: 3 of 3", "^a  available$", "^no locks are held$", "^tolerates 1 more store failure$")
 	nodes[0].RestartEmpty()
@@ -158,7 +161,6 @@ func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 
 func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
 	useLongTTL(t)
-	t.Setenv("QUORUM_CALL_LIMIT", "20s")
 	_, set := newRedisSet(t, 1)
 	hold(t, set, "job", "--label", "nightly")
 	const note = `"job" has been held by nightly .*quorum force --yes job$`
@@ -173,11 +175,14 @@ func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
 }
 
 func TestAnUnfinishedChangeIsReported(t *testing.T) {
-	t.Setenv("QUORUM_MAX_TTL", "2s")
+	t.Parallel()
 	all := directories(t, "a", "b", "c", "d")
 	old := strings.Join(all[:3], " ")
-	with := func(args ...string) []string { return append(args, repeatFlag("--new-store", all[1:]...)...) }
-	run(t, old, "run", "--ttl", "2s", "key", "--", "true").expect(0)
+	maxTTL := []string{"--max-ttl", shortTTL.String()}
+	with := func(args ...string) []string {
+		return slices.Concat(args, maxTTL, repeatFlag("--new-store", all[1:]...))
+	}
+	run(t, old, shortJob("key")...).expect(0)
 	got := decodeOutput[changeJSON](t, run(t, old, with("change", "--json", "joining")...).expect(0))
 	if got.Stage != "joining" || len(got.Stores) != 4 || got.Stores[3] != (changeStoreJSON{Name: "d", Set: "new", Stage: "joining"}) {
 		t.Errorf("change --json joining = %+v", got)
@@ -186,7 +191,7 @@ func TestAnUnfinishedChangeIsReported(t *testing.T) {
 	const note = "membership change is at stage opened.*quorum change apply"
 	expectScreen(t, old, with("status"), note)
 	expectScreen(t, old, with("doctor"), "^warning .*"+note)
-	expectScreen(t, old, []string{"status"}, "^b  configuration mismatch: a membership change is in progress", "quorum change apply")
+	expectScreen(t, old, append([]string{"status"}, maxTTL...), "^b  configuration mismatch: a membership change is in progress", "quorum change apply")
 
 	run(t, old, with("change", "done")...).expect(0)
 	run(t, old, with("change", "abandon")...).expect(exit.Mismatch).output("stage: done", "already complete")
@@ -198,7 +203,7 @@ func TestAnUnfinishedChangeIsReported(t *testing.T) {
 func TestChangeStageIsUnknownWhileStoresAreDown(t *testing.T) {
 	away := "redis://" + testserver.Closed(t) + "?name=z"
 	run(t, away, "change", "--new-max-ttl", "2m").expect(exit.Outage).output("stage: unknown")
-	got := decodeOutput[changeJSON](t, run(t, away, "change", "--new-max-ttl", "2m", "--call-limit", "20s", "--json").expect(exit.Outage))
+	got := decodeOutput[changeJSON](t, run(t, away, "change", "--new-max-ttl", "2m", "--json").expect(exit.Outage))
 	if got.Stage != "unknown" || got.Stores[0].Stage != "unknown" || got.Stores[0].ErrorKind != failure.Unreachable {
 		t.Errorf("got %+v", got)
 	}

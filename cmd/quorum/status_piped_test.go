@@ -38,7 +38,6 @@ const monitoringScript = `
 
 func TestScriptsThatParseReleasedOutputStillWork(t *testing.T) {
 	useLongTTL(t)
-	t.Setenv("QUORUM_CALL_LIMIT", "20s")
 	expect := func(set string, want ...string) {
 		t.Helper()
 		for _, program := range []string{testserver.LatestRelease.Command(t), binary} {

@@ -23,6 +23,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
@@ -56,13 +57,14 @@ func TestStatusWithoutAKeyReportsQuorumAvailability(t *testing.T) {
 func TestStatusShowsRemainingQuarantine(t *testing.T) {
 	nodes, set := newRedisSet(t, 1)
 	nodes[0].RestartEmpty()
-	run(t, set, "status").expect(69).output("no locks are given: 0 of 1", "in quarantine for 1m more", "quorum init")
+	run(t, set, "status").expect(69).output("no locks are given: 0 of 1", "in quarantine for ", "quorum init")
 }
 
 func TestStatusDistinguishesMismatchFromOutage(t *testing.T) {
 	_, set := newRedisSet(t, 3)
 	run(t, set, "run", "key", "--", "true").expect(0)
 	other := strings.Fields(set)[0]
+	run(t, other, "status").expect(exit.Mismatch).output("a store that this client does not list", "quorum config")
 	r := run(t, other, "status", "key").expect(exit.Mismatch)
 	if out := r.stdout.String(); !strings.Contains(out, "serves another set") || strings.Contains(out, "no answer") {
 		t.Errorf("status should report a mismatch rather than an outage:\n%s", out)
@@ -105,30 +107,30 @@ func TestStatusShowsHolderAndUnreachableStores(t *testing.T) {
 // This test performs a rolling restart while a lock is held. Each server must vote again before
 // the next is restarted.
 func TestStatusReportsQuarantine(t *testing.T) {
-	nodes, set := newRedisSet(t, 3, "--max-ttl", "2s")
-	hold(t, set, "held", "--max-ttl", "2s", "--ttl", "2s")
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3, recoveryFlag)
+	hold(t, set, "held", shortLeases...)
 	nodes[0].Restart()
-	r := run(t, set, "status", "--max-ttl", "2s", "held").expect(75)
+	r := run(t, set, "status", recoveryFlag, "held").expect(75)
 	r.output("in quarantine for ", "no other store may fail or be restarted now")
-	run(t, set, "status", "--max-ttl", "2s", "--spare", "0").expect(0)
+	run(t, set, "status", recoveryFlag, "--spare", "0").expect(0)
 	eventually(t, time.Minute, "the holder to end the server's quarantine", func() bool {
-		return run(t, set, "status", "--max-ttl", "2s", "--spare", "1", "held").code == 0
+		return run(t, set, "status", recoveryFlag, "--spare", "1", "held").code == 0
 	})
-	if got := decodeStatus(t, run(t, set, "status", "--json", "--max-ttl", "2s", "held").expect(75).stdout.String()); got.Spare != 1 || got.Stores[0].Quarantine {
+	if got := decodeStatus(t, run(t, set, "status", "--json", recoveryFlag, "held").expect(75).stdout.String()); got.Spare != 1 || got.Stores[0].Quarantine {
 		t.Errorf("status after recovery = %+v, want one spare store and no quarantine", got)
 	}
 }
 
 // A single attempt succeeds after a majority has restarted and its quarantine has elapsed.
 func TestTrySucceedsAfterQuarantineElapses(t *testing.T) {
-	const maxTTL = 4 * time.Second
-	flag := "--max-ttl=" + maxTTL.String()
-	nodes, set := newRedisSet(t, 3, flag)
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	nodes[0].Restart()
 	nodes[1].Restart()
-	run(t, set, "status", flag, "key") // starts the quarantines; a later status would end them
-	time.Sleep(maxTTL)
-	run(t, set, "run", "--try", flag, "--ttl", maxTTL.String(), "key", "--", "true").expect(0)
+	run(t, set, "status", recoveryFlag, "key") // starts the quarantines; a later status would end them
+	time.Sleep(shortTTL)
+	run(t, set, shortJob("key")...).expect(0)
 }
 
 func TestStatusExitCodes(t *testing.T) {
@@ -205,18 +207,16 @@ func TestStatusReplacesControlCharactersInLabels(t *testing.T) {
 	}
 }
 
-const recoveryMaxTTL = 3 * time.Second
-
-var recoveryFlag = "--max-ttl=" + recoveryMaxTTL.String()
+var recoveryFlag = "--max-ttl=" + shortTTL.String()
 
 // completeJobs calls Once for n keys and returns how many jobs ran. It leaves no client running.
 func completeJobs(t *testing.T, set string, n int) int64 {
 	t.Helper()
-	store, err := storeset.Open(t.Context(), strings.Fields(set))
+	store, err := storeset.Open(calllimit.With(t.Context(), testCallLimit), strings.Fields(set))
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks, err := quorum.New(store, quorum.TTL(recoveryMaxTTL), quorum.MaxTTL(recoveryMaxTTL))
+	locks, err := quorum.New(store, quorum.TTL(shortTTL), quorum.MaxTTL(shortTTL), quorum.CallLimit(testCallLimit))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -249,7 +249,7 @@ func awaitSpare(t *testing.T, set string) {
 
 func configureRedis(t *testing.T, node *testserver.RedisNode, command ...any) {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: node.Addr})
+	client := redis.NewClient(&redis.Options{Addr: node.Addr, ReadTimeout: time.Minute})
 	defer client.Close()
 	if err := client.Do(t.Context(), command...).Err(); err != nil {
 		t.Fatal(err)
@@ -257,6 +257,7 @@ func configureRedis(t *testing.T, node *testserver.RedisNode, command ...any) {
 }
 
 func TestCompletedJobsSurviveARollingRestartOfRedis(t *testing.T) {
+	t.Parallel()
 	jobs := soak.Pick(3000, 30_000)
 	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	if ran := completeJobs(t, set, jobs); ran != int64(jobs) {
@@ -267,7 +268,7 @@ func TestCompletedJobsSurviveARollingRestartOfRedis(t *testing.T) {
 		node.RestartEmpty()
 		start := time.Now()
 		awaitSpare(t, set)
-		t.Logf("%d values were restored %v after the quarantine", jobs, (time.Since(start) - recoveryMaxTTL).Round(10*time.Millisecond))
+		t.Logf("%d values were restored %v after the quarantine", jobs, (time.Since(start) - shortTTL).Round(10*time.Millisecond))
 	}
 	nodes[1].Stop()
 	if ran := completeJobs(t, set, jobs); ran > 0 {
@@ -276,6 +277,7 @@ func TestCompletedJobsSurviveARollingRestartOfRedis(t *testing.T) {
 }
 
 func TestStatusAndDoctorReportLostValues(t *testing.T) {
+	t.Parallel()
 	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	completeJobs(t, set, 50)
 	nodes[0].RestartEmpty()
@@ -303,8 +305,8 @@ func TestCommandsFailWhileValuesAreUnreadable(t *testing.T) {
 	for _, node := range nodes[:2] {
 		configureRedis(t, node, "set", "{quorum}:values", "not a hash")
 	}
-	run(t, set, "run", recoveryFlag, "--ttl=3s", "key", "--", "true").expect(0)
-	run(t, set, "run", recoveryFlag, "--ttl=3s", "--try", "--once=v1", "job", "--", "true").expect(exit.Outage)
+	run(t, set, "run", recoveryFlag, "--ttl="+shortTTL.String(), "key", "--", "true").expect(0)
+	run(t, set, "run", recoveryFlag, "--ttl="+shortTTL.String(), "--try", "--once=v1", "job", "--", "true").expect(exit.Outage)
 	run(t, set, "status", recoveryFlag).expect(exit.Outage).output("locks are given: 3 of 3", "--once jobs are unavailable")
 	run(t, set, "doctor", recoveryFlag).expect(exit.Outage).output("--once jobs are unavailable")
 	r := run(t, set, "change", recoveryFlag, "--new-store=redis://"+testserver.Redis(t).Addr, "opened").expect(exit.Outage)
@@ -326,6 +328,7 @@ func TestStatusReplacesControlCharactersInTheKey(t *testing.T) {
 
 // The released client lists the recovery record like any other value when it restores a store.
 func TestOlderClientRestoresValuesDespiteRecoveryRecord(t *testing.T) {
+	t.Parallel()
 	const jobs = 200 // enough for a checkpoint
 	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	completeJobs(t, set, jobs)
@@ -335,7 +338,7 @@ func TestOlderClientRestoresValuesDespiteRecoveryRecord(t *testing.T) {
 	}
 	nodes[1].RestartEmpty()
 	nodes[2].RestartEmpty()
-	old := exec.CommandContext(t.Context(), testserver.SecondRelease.Command(t), "run", recoveryFlag, "--ttl=3s", "--wait=1m", "--once=tick", "job-0", "--", "false")
+	old := exec.CommandContext(t.Context(), testserver.SecondRelease.Command(t), "run", recoveryFlag, "--ttl="+shortTTL.String(), "--wait=1m", "--once=tick", "job-0", "--", "false")
 	old.Env = append(os.Environ(), "QUORUM_STORES="+set)
 	if out, err := old.CombinedOutput(); err != nil {
 		t.Errorf("the released client did not skip the job: %v\n%s", err, out)

@@ -67,10 +67,10 @@ func TestTopFollowsMembershipChange(t *testing.T) {
 		}
 	}
 	write(all[:3])
-	run(t, "", "run", "--stores-file", file, "--max-ttl", "2s", "--ttl", "2s", "--min-hold", "0s", "key", "--", "true").expect(0)
-	r := begin(t, "", "top", "--interval", "200ms", "--stores-file", file, "--max-ttl", "2s")
+	run(t, "", shortJob("--stores-file", file, "key")...).expect(0)
+	r := begin(t, "", "top", "--interval", "200ms", "--stores-file", file, "--max-ttl", shortTTL.String())
 	eventually(t, time.Minute, "the old stores", func() bool { return strings.Contains(r.stdout.String(), "3 of 3 stores can vote") })
-	run(t, "", append(append([]string{"change", "--stores-file", file, "--max-ttl", "2s"}, repeatFlag("--new-store", all...)...), "done")...).expect(0)
+	run(t, "", append(append([]string{"change", "--stores-file", file, "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", all...)...), "done")...).expect(0)
 	write(all)
 	eventually(t, time.Minute, "the new stores", func() bool { return strings.Contains(r.stdout.String(), "4 of 4 stores can vote") })
 	r.signal(syscall.SIGTERM)

@@ -50,6 +50,7 @@ func (f *watchFlags) watch(ctx context.Context, stderr io.Writer) (*monitor, err
 	}
 	w := &monitor{Watcher: &view.Watcher{Locker: s.Locker, Readers: readers, Interval: f.interval, MaxLocks: f.maxLocks}}
 	w.session.Store(s)
+	w.Explain = func(status *quorum.Status) { w.session.Load().explainTimeouts(status) }
 	w.Reopen = func(ctx context.Context) (*quorum.Locker, []*view.Reader) {
 		if f.stores.Reread() != nil {
 			return nil, nil // the configuration is being rewritten

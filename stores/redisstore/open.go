@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
@@ -79,6 +80,11 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	name := take(query, "name")
 	for _, key := range []string{"max_retries", "password_file", "cacert", "cert", "key"} {
 		query.Del(key)
+	}
+	if limit := calllimit.From(ctx); limit > time.Second { // the defaults suit calls of up to one second
+		for _, key := range []string{"dial_timeout", "read_timeout", "write_timeout", "pool_timeout"} {
+			query.Set(key, cmp.Or(query.Get(key), (3*limit).String()))
+		}
 	}
 	newClient := newServerClient
 	switch suffix {

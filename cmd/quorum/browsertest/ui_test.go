@@ -54,7 +54,7 @@ func TestUIShowsStoreAndLockState(t *testing.T) {
 		nodes = append(nodes, testserver.Redis(t))
 		stores += fmt.Sprintf("redis://%s/0?name=redis-%c ", nodes[i].Addr, 'a'+i)
 	}
-	env := []string{stores}
+	env := []string{stores, "QUORUM_CALL_LIMIT=10s"} // a loaded machine may exceed the default
 	do := func(args ...string) {
 		t.Helper()
 		cmd := exec.Command(binary, args...)

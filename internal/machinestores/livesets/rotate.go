@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/credentials"
 )
 
@@ -147,7 +148,8 @@ func (s *Set) try(ctx context.Context, dsns []string) (*quorum.Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	trial, err := quorum.New(store, quorum.TTL(s.MaxTTL), quorum.MaxTTL(s.MaxTTL), quorum.CallLimit(min(trialCallLimit, s.MaxTTL)))
+	limit := min(max(trialCallLimit, calllimit.From(ctx)), s.MaxTTL)
+	trial, err := quorum.New(store, quorum.TTL(s.MaxTTL), quorum.MaxTTL(s.MaxTTL), quorum.CallLimit(limit))
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}

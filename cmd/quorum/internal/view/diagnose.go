@@ -60,7 +60,7 @@ func KindOf(s quorum.StoreStatus) failure.Kind {
 	return failure.Of(s.Err)
 }
 
-// Hold describes who holds a key, for how long, and who waits for it.
+// Hold describes the holder of a key, the age of its lease, and its waiters.
 type Hold struct {
 	Key    string // as stored, which may not be printable
 	Holder Holder // the holder with the most votes

@@ -97,7 +97,7 @@ func RootCause(store string, err error) string {
 		if _, rest, named := strings.Cut(text, " "+store+": "); named {
 			text = rest // such as "redis store NAME: ..."
 		}
-		text = operationPrefix.ReplaceAllString(text, "")
+		text = strings.TrimPrefix(operationPrefix.ReplaceAllString(text, ""), "not sent: ")
 	}
 	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(text, "quorum: "), "."), "\n", "; ")
 }

@@ -40,19 +40,12 @@ func (Piped) State(s quorum.StoreStatus) string {
 
 // Spare implements [Wording].
 func (Piped) Spare(status *quorum.Status) string {
-	switch {
-	case status.LocksOnly:
-		return valuesUnavailable
-	case len(status.Stores) == 1:
-		return ""
-	case status.Spare < 0:
-		return "no locks are given: too few stores vote"
-	case status.Spare == 0:
-		return "no other store may fail or be restarted now: " + nextFailure(status)
-	case status.Spare == 1:
-		return "1 more store may fail or be restarted"
-	}
-	return fmt.Sprintf("%d more stores may fail or be restarted", status.Spare)
+	return spareWords{
+		unavailable: "no locks are given: too few stores vote",
+		none:        "no other store may fail or be restarted now",
+		one:         "1 more store may fail or be restarted",
+		several:     "%d more stores may fail or be restarted",
+	}.describe(status)
 }
 
 // Held implements [Wording].

@@ -28,6 +28,8 @@ type Watcher struct {
 	// Reopen, if set, is called periodically while the stores report a configuration mismatch. It
 	// returns the Locker and stores to poll from then on, or nil.
 	Reopen func(context.Context) (*quorum.Locker, []*Reader)
+	// Explain, if set, adds to the errors in a status what only the stores' addresses reveal.
+	Explain func(*quorum.Status)
 
 	mu       sync.Mutex // also guards Locker and Readers once Run or Poll is called
 	now      Snapshot
@@ -109,6 +111,9 @@ func (w *Watcher) pollStores(ctx context.Context) {
 	status, err := locker.Inspect(ctx, "quorum") // any key shows which stores vote
 	if err != nil || ctx.Err() != nil {
 		return
+	}
+	if w.Explain != nil {
+		w.Explain(status)
 	}
 	need := &quorum.OpError{}
 	if _, err := locker.Inspect(ctx, ""); !errors.As(err, &need) { // an empty key fails without I/O, and the error has the quorum size

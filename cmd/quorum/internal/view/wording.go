@@ -73,19 +73,31 @@ const valuesUnavailable = "values and --once jobs are unavailable: too few store
 
 // Spare implements [Wording].
 func (Terminal) Spare(status *quorum.Status) string {
+	return spareWords{
+		unavailable: "quorum unavailable: too few voting stores",
+		none:        "no redundancy",
+		one:         "tolerates 1 more store failure",
+		several:     "tolerates %d more store failures",
+	}.describe(status)
+}
+
+// spareWords are the phrases of [Wording.Spare] for each number of spare stores. several is a format.
+type spareWords struct{ unavailable, none, one, several string }
+
+func (w spareWords) describe(status *quorum.Status) string {
 	switch {
 	case status.LocksOnly:
 		return valuesUnavailable
 	case len(status.Stores) == 1:
 		return ""
 	case status.Spare < 0:
-		return "quorum unavailable: too few voting stores"
+		return w.unavailable
 	case status.Spare == 0:
-		return "no redundancy: " + nextFailure(status)
+		return w.none + ": " + nextFailure(status)
 	case status.Spare == 1:
-		return "tolerates 1 more store failure"
+		return w.one
 	}
-	return fmt.Sprintf("tolerates %d more store failures", status.Spare)
+	return fmt.Sprintf(w.several, status.Spare)
 }
 
 // nextFailure describes the effect of another failure on a set without a spare store.
