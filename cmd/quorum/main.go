@@ -76,7 +76,7 @@ func newRoot() *cobra.Command {
 	addGroup(root, "Monitoring", newStatus(), newList(), newTop(), newUI(), newDoctor(), newCheck())
 	addGroup(root, "Administration", newInit(), newChange(), newConfig())
 	addGroup(root, "Simulation", demo.New(), simulate.New())
-	root.AddCommand(newHold(), newVersion())
+	root.AddCommand(append(jobCommands(), newVersion())...)
 	root.AddCommand(releaseCommands...)
 	acceptDurationFormats(root)
 	return root

@@ -80,9 +80,6 @@ COMMAND receives these environment variables:
 			if err := r.check(cmd); err != nil {
 				return r.stores.Explain(err)
 			}
-			if job.HasChildren() {
-				return relay()
-			}
 			_, given, err := cmd.Root().Find(subcommandFirst(cmd.Root(), os.Args[1:]))
 			if err != nil {
 				return err
@@ -240,17 +237,8 @@ func (r *runFlags) checkTiming() error {
 	return nil
 }
 
-// relay continues quorum run in a process without inherited children. See [job.Relay].
-func relay() error {
-	code, interrupted, err := job.Relay(catchSignals(syscall.SIGUSR1, syscall.SIGUSR2))
-	if err != nil || code == 0 {
-		return err
-	}
-	return &exit.Error{Code: code, Interrupted: interrupted}
-}
-
-// run starts the child process and a second process that holds the lock. See package job. given
-// is the command line without the subcommand.
+// run starts the processes that hold the lock and run the command, and waits for them. See package
+// job. given is the command line without the subcommand.
 func (r *runFlags) run(given, argv []string, stderr io.Writer) error {
 	for _, warning := range r.stores.UnreadWarnings() {
 		message(stderr, "%s", warning)
@@ -263,23 +251,12 @@ func (r *runFlags) run(given, argv []string, stderr io.Writer) error {
 		}
 		return exit.CannotStart(err)
 	}
-	parent := &job.Parent{
-		Holder: append([]string{"hold"}, given...), Path: path, Argv: argv, Grace: r.grace,
-		Signals: catchSignals(syscall.SIGUSR1, syscall.SIGUSR2),
-	}
-	code, err := parent.Run()
-	start := (*job.StartError)(nil)
-	switch {
-	case errors.As(err, &start):
-		return exit.CannotStart(err)
-	case errors.Is(err, job.ErrHolderDied):
-		return &exit.Error{Code: exit.Lost, Err: err}
-	case err != nil:
+	plan := job.Plan{Holder: append([]string{"hold"}, given...), Path: path, Argv: argv, Grace: r.grace}
+	code, interrupted, err := job.Relay([]string{parentCommand}, plan, catchSignals(syscall.SIGUSR1, syscall.SIGUSR2))
+	if err != nil || code == 0 {
 		return err
-	case code == 0:
-		return nil
 	}
-	return &exit.Error{Code: code, Interrupted: parent.Interrupted && code == exit.Signal+int(syscall.SIGINT)}
+	return &exit.Error{Code: code, Interrupted: interrupted && code == exit.Signal+int(syscall.SIGINT)}
 }
 
 // lookPath is exec.LookPath with a default search path if PATH is unset, as in execvp.

@@ -24,3 +24,37 @@ func TestKilledRunKillsDescendantsOfNestedRun(t *testing.T) {
 	r.signal(syscall.SIGKILL)
 	eventually(t, time.Minute, "the descendants of the nested command to exit", func() bool { return !slices.ContainsFunc(command, alive) })
 }
+
+// env -i clears the environment, and setting the process title overwrites it.
+func TestKilledRunKillsDescendantsWithoutItsEnvironment(t *testing.T) {
+	t.Parallel()
+	for name, sign := range map[string]int{"process": 1, "process group": -1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			set, file := stores(t), filepath.Join(t.TempDir(), "pids")
+			script := "sleep 1000 & echo $! >>" + file + "; (setsid sh -c 'echo $$ >>" + file + "; exec sleep 1000' &); wait"
+			r := begin(t, set, "run", "--ttl", shortTTL.String(), "key", "--", "env", "-i", "/bin/sh", "-c", script)
+			descendants := pids(t, file, 2)
+			if err := syscall.Kill(sign*r.Process.Pid, syscall.SIGKILL); err != nil {
+				t.Fatal(err)
+			}
+			run(t, set, "run", "key", "--", "true").expect(0)
+			if slices.ContainsFunc(descendants, alive) {
+				t.Error("a descendant is still running after another client has acquired the lock")
+			}
+		})
+	}
+}
+
+func TestKillingTheCommandsParentKillsItsDescendants(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	parent, file := filepath.Join(dir, "parent"), filepath.Join(dir, "pids")
+	r := begin(t, stores(t), "run", "key", "--", "sh", "-c", "echo $PPID >"+parent+"; "+processTree(file))
+	command := pids(t, file, processTreeSize)
+	if err := syscall.Kill(pids(t, parent, 1)[0], syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	r.expect(137)
+	eventually(t, time.Minute, "the command and its descendants to exit", func() bool { return !slices.ContainsFunc(command, alive) })
+}

@@ -23,5 +23,5 @@ func newRun() *cobra.Command {
 	}
 }
 
-// newHold returns an empty subcommand: only run needs it.
-func newHold() *cobra.Command { return &cobra.Command{Use: "hold", Hidden: true} }
+// jobCommands returns no subcommands, because only run needs them.
+func jobCommands() []*cobra.Command { return nil }

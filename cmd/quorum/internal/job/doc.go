@@ -1,16 +1,19 @@
-// Package job runs a child process under a lock, using two cooperating processes.
+// Package job runs a child process under a lock, using three cooperating processes.
 //
-// The parent is the process that the user started. Like flock(1), it starts the child in the
-// parent's process group, waits for it, and exits with its status. Job control therefore works as
-// usual: Ctrl-C and Ctrl-Z reach the child directly, and a shell suspends and resumes both
-// together.
+// The relay is the process that the user started. It starts the parent, forwards signals to it, and
+// exits with its status. The relay may have inherited children from a shell, such as the reader in
+// 2> >(logger). The parent has none, so it can treat all its descendants as the job.
 //
-// The holder is a second process started by the parent, which acquires and renews the lock. Once
-// it has the lock it leaves the terminal's session, so that it keeps renewing while the child is
-// suspended. If the lock is lost, it terminates the child and its descendants before another
-// client can acquire the lock. It releases the lock at the end; the parent does not wait for slow
-// stores.
+// The parent starts the holder, and then the child once the holder has the lock. As with flock(1),
+// the child is in the relay's process group, so job control works as usual: Ctrl-C and Ctrl-Z reach
+// the child directly, and a shell suspends and resumes both together. The parent then leaves that
+// group, and so outlives a SIGKILL for the relay or the whole group. In that case it kills the job.
 //
-// If the process that the user started has inherited children, it only relays signals and the exit
-// status, and a new process becomes the parent. See [Relay].
+// The holder acquires and renews the lock. Once it has the lock it leaves the terminal's session, so
+// that it keeps renewing while the child is suspended. If the lock is lost, it terminates the job
+// before another client can acquire the lock. It releases the lock at the end; the parent does not
+// wait for slow stores. The parent and the holder also stop the job if the other one dies.
+//
+// On Linux the parent adopts orphans, so every process of the job remains its descendant. On other
+// systems, orphans are found by their process group; see [group].
 package job

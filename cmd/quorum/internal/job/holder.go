@@ -4,7 +4,6 @@ package job
 
 import (
 	"encoding/gob"
-	"errors"
 	"os"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 type toParent struct {
 	Environment []string  // start the child with this environment
 	Before      time.Time // but only before this time, after which the lock may be lost
+	Group       *group    // and in this process group, unless it is nil
 	Finished    bool      // the parent should exit
 	Code        int       // with this code
 	Timing      *Timing   // replaces the parent's Grace
@@ -35,18 +35,16 @@ type Holder struct {
 	out      *gob.Encoder
 	ended    chan int // receives the child's exit code
 	finished atomic.Bool
-	command  atomic.Pointer[orphans] // nil until the child is started
+	command  atomic.Pointer[survivors] // the job without its parent; nil until the child is started
 }
 
-// ConnectToParent connects the holder to its parent. If the parent is killed, the kernel kills the
-// child. The holder then kills the child's descendants and exits. It lets the lock expire rather
-// than releasing it, because it may have missed some of them.
+// ConnectToParent connects the holder to its parent. If the parent exits before the holder has
+// finished, the holder kills what it can still find of the job, and exits. It lets the lock expire
+// rather than releasing it, because it may have missed some processes.
 func ConnectToParent() (*Holder, error) {
 	in, out := os.NewFile(fromParentFile, "from parent"), os.NewFile(toParentFile, "to parent")
-	for _, file := range []*os.File{in, out} {
-		if info, err := file.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
-			return nil, errors.New("this subcommand is internal; use quorum run")
-		}
+	if !isPipe(in) || !isPipe(out) {
+		return nil, errInternal
 	}
 	h := &Holder{parent: os.Getppid(), out: gob.NewEncoder(out), ended: make(chan int, 1)}
 	go func() { // ends with the process
@@ -60,7 +58,7 @@ func ConnectToParent() (*Holder, error) {
 		}
 		if !h.finished.Load() {
 			if left := h.command.Load(); left != nil {
-				_ = awaitExit(left, 0)
+				_ = awaitExit(*left, 0)
 			}
 			os.Exit(1)
 		}
@@ -74,10 +72,14 @@ func ConnectToParent() (*Holder, error) {
 // Signals are forwarded to the parent, because users may take the holder's process ID from the
 // lock's label.
 func (h *Holder) Run(environment []string, s *Supervisor, signals <-chan os.Signal) (code int, lost error) {
+	job := tree{root: h.parent, except: os.Getpid(), group: chooseGroup(h.parent)}
 	_, _ = syscall.Setsid() // detach from terminal signals
-	environment, descendants := markOrphans(environment)
-	h.command.Store(&descendants)
-	start := toParent{Environment: environment, Before: time.Now().Add(s.Lease.Remaining() - s.Margin), Timing: &Timing{s.Margin, s.Grace}}
+	var left survivors = job
+	if job.group == nil {
+		environment, left = markOrphans(environment)
+	}
+	h.command.Store(&left)
+	start := toParent{Environment: environment, Group: job.group, Before: time.Now().Add(s.Lease.Remaining() - s.Margin), Timing: &Timing{s.Margin, s.Grace}}
 	if err := h.out.Encode(start); err != nil {
 		return 0, err
 	}
@@ -87,7 +89,7 @@ func (h *Holder) Run(environment []string, s *Supervisor, signals <-chan os.Sign
 		}
 	}()
 	s.onShorten = func(t Timing) { _ = h.out.Encode(toParent{Timing: &t}) } // it fails only if the parent has died
-	return s.run(h.ended, tree{root: h.parent, except: os.Getpid()})
+	return s.run(h.ended, job)
 }
 
 // Finish tells the parent to exit. The holder continues in the background, detached from the

@@ -7,35 +7,30 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"runtime"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Parent starts the holder, and then the child once the holder has the lock.
 type Parent struct {
-	Holder  []string // the arguments that run this program as the holder
-	Path    string   // the child's executable
-	Argv    []string
-	Signals <-chan os.Signal
-	Grace   time.Duration // from SIGTERM to SIGKILL if the holder dies
-
-	// Interrupted is set by Run if this process received SIGINT.
-	Interrupted bool
+	plan  Plan
+	relay <-chan relayedSignal // closed if the relay dies
+	group *group               // chosen by the holder
 
 	holder, command int // process IDs, or 0 while not running
 	toHolder        *gob.Encoder
-	ending          syscall.Signal // the signal that ended the wait for the lock
-	ran             bool           // the child was started
+	ending          syscall.Signal       // the signal that ended the wait for the lock
+	ran             bool                 // the child was started
+	attributes      *syscall.SysProcAttr // of the child
 	startError      error
 	last            syscall.Signal // the most recently forwarded signal
 	lastAt          time.Time
 }
 
 // duplicateWindow is the window in which duplicate signals are dropped. systemd and killall signal
-// both the parent and the holder, which forwards its copy to the parent.
+// the relay, the parent and the holder, and the parent receives all three copies.
 const duplicateWindow = 100 * time.Millisecond
 
 // StartError reports why the child could not be started.
@@ -53,12 +48,13 @@ type exit struct {
 }
 
 // Run returns the exit code. It returns an error if the holder died, or a [*StartError] if the
-// child could not be started. The holder prints all other errors.
-func (p *Parent) Run() (int, error) {
-	// The thread must outlive the child; see commandAttributes.
-	runtime.LockOSThread()
-	adoptOrphans()
-	defer p.drainSignals()
+// child could not be started. The holder prints all other errors. signals are those that this
+// process receives directly.
+func (p *Parent) Run(signals <-chan os.Signal) (int, error) {
+	runtime.LockOSThread() // the thread must outlive the child; see adoptOrphans
+	if adoptsOrphans {
+		p.attributes = adoptOrphans()
+	}
 	messages, err := p.startHolder()
 	if err != nil {
 		return 0, fmt.Errorf("start the process that holds the lock: %w", err)
@@ -68,12 +64,16 @@ func (p *Parent) Run() (int, error) {
 	code := 0
 	for p.holder != 0 || messages != nil {
 		select {
-		case sig := <-p.Signals:
-			p.Interrupted = p.Interrupted || sig == syscall.SIGINT
-			p.forward(sig.(syscall.Signal))
+		case sig := <-signals:
+			p.forward(newRelayedSignal(sig))
+		case sig, open := <-p.relay:
+			if !open { // the holder renews the lock until this process exits
+				return 1, awaitExit(p.job(), 0)
+			}
+			p.forward(sig)
 		case m, open := <-messages:
 			if m.Timing != nil {
-				p.Grace = m.Timing.Grace
+				p.plan.Grace = m.Timing.Grace
 			}
 			switch {
 			case !open:
@@ -93,25 +93,16 @@ func (p *Parent) Run() (int, error) {
 			}
 		}
 	}
-	if descendants := (tree{root: os.Getpid()}); p.command != 0 && descendants.running() {
+	if descendants := p.job(); p.command != 0 && descendants.running() {
 		descendants.signal(syscall.SIGTERM)
 		descendants.signal(syscall.SIGCONT)
-		return 0, errors.Join(ErrHolderDied, awaitExit(descendants, p.Grace))
+		return 0, errors.Join(ErrHolderDied, awaitExit(descendants, p.plan.Grace))
 	}
 	return code, p.startError
 }
 
-// drainSignals checks for a SIGINT that arrived as the child exited.
-func (p *Parent) drainSignals() {
-	for {
-		select {
-		case sig := <-p.Signals:
-			p.Interrupted = p.Interrupted || sig == syscall.SIGINT
-		default:
-			return
-		}
-	}
-}
+// job returns the child and its descendants.
+func (p *Parent) job() tree { return tree{root: os.Getpid(), except: p.holder, group: p.group} }
 
 // startHolder starts this program as the holder, and returns its messages.
 func (p *Parent) startHolder() (<-chan toParent, error) {
@@ -134,7 +125,7 @@ func (p *Parent) startHolder() (<-chan toParent, error) {
 		return nil, err
 	}
 	defer toParentPipe.Close()
-	p.holder, err = syscall.ForkExec(program, append([]string{os.Args[0]}, p.Holder...), &syscall.ProcAttr{
+	p.holder, err = syscall.ForkExec(program, append([]string{os.Args[0]}, p.plan.Holder...), &syscall.ProcAttr{
 		Env:   os.Environ(),
 		Files: []uintptr{null.Fd(), null.Fd(), 2, fromParent.Fd(), toParentPipe.Fd()},
 	})
@@ -142,23 +133,11 @@ func (p *Parent) startHolder() (<-chan toParent, error) {
 		return nil, err
 	}
 	p.toHolder = gob.NewEncoder(toHolder)
-	messages := make(chan toParent)
-	go func() { // ends with the process
-		defer close(messages)
-		decoder := gob.NewDecoder(fromHolder)
-		for {
-			var m toParent
-			if decoder.Decode(&m) != nil {
-				return
-			}
-			messages <- m
-		}
-	}()
-	return messages, nil
+	return receive[toParent](gob.NewDecoder(fromHolder)), nil
 }
 
-// startCommand starts the child with this process's standard streams. All other descriptors are
-// close-on-exec.
+// startCommand starts the child with this process's standard streams. The child also inherits any
+// other descriptors that the user passed to the relay.
 func (p *Parent) startCommand(m toParent) {
 	if p.ending != 0 { // a signal arrived together with the lock
 		p.reportExit(128 + int(p.ending))
@@ -169,17 +148,23 @@ func (p *Parent) startCommand(m toParent) {
 		p.reportExit(1)
 		return
 	}
-	attributes := &syscall.ProcAttr{Env: m.Environment, Files: []uintptr{0, 1, 2}, Sys: commandAttributes()}
-	pid, err := syscall.ForkExec(p.Path, p.Argv, attributes)
+	if p.group = m.Group; p.group != nil && p.group.Private {
+		_, _ = syscall.Setsid() // it cannot fail, because the relay has not made this process a group leader
+	}
+	attributes := &syscall.ProcAttr{Env: m.Environment, Files: []uintptr{0, 1, 2}, Sys: p.attributes}
+	pid, err := syscall.ForkExec(p.plan.Path, p.plan.Argv, attributes)
 	if errors.Is(err, syscall.ENOEXEC) { // a script without #!, which shells run themselves
-		pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", p.Path}, p.Argv[1:]...), attributes)
+		pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", p.plan.Path}, p.plan.Argv[1:]...), attributes)
 	}
 	if err != nil {
-		p.startError = &StartError{fmt.Errorf("%s: %w", p.Path, err)}
+		p.startError = &StartError{fmt.Errorf("%s: %w", p.plan.Path, err)}
 		p.reportExit(1)
 		return
 	}
 	p.command, p.ran = pid, true
+	// A process that is suspended as it leaves the group would miss the shell's SIGCONT.
+	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	_, _ = syscall.Setsid() // it fails only if this process leads a private group already
 }
 
 // reportExit notifies the holder that the child has exited. A dead holder is detected elsewhere.
@@ -189,7 +174,8 @@ func (p *Parent) reportExit(code int) { _ = p.toHolder.Encode(toHolder{code}) }
 // and to the holder again afterwards. In the last phase every signal is forwarded, because the
 // first may arrive before the holder knows that the child has exited. SIGUSR1 and SIGUSR2 go only
 // to the child; other signals go to its process group, as they would from a terminal.
-func (p *Parent) forward(sig syscall.Signal) {
+func (p *Parent) forward(received relayedSignal) {
+	sig := received.Signal
 	if sig == p.last && time.Since(p.lastAt) < duplicateWindow {
 		return
 	}
@@ -201,7 +187,7 @@ func (p *Parent) forward(sig syscall.Signal) {
 			p.ending = sig
 			_ = syscall.Kill(p.holder, sig)
 		}
-	case fromKeyboard(sig):
+	case received.Keyboard:
 	case user:
 		_ = syscall.Kill(p.command, sig)
 	default:
@@ -209,25 +195,10 @@ func (p *Parent) forward(sig syscall.Signal) {
 		if err != nil {
 			return // the child has just exited
 		}
-		descendants := tree{root: os.Getpid(), except: p.holder}
+		descendants := p.job()
 		descendants.signalGroup(group, sig)
 		descendants.signalGroup(group, syscall.SIGCONT) // a stopped process handles a signal only when it continues
 	}
-}
-
-// fromKeyboard reports whether a signal came from the keyboard, such as Ctrl-C. The terminal signals the
-// whole foreground process group, so the child has already received it.
-func fromKeyboard(sig syscall.Signal) bool {
-	if sig != syscall.SIGINT && sig != syscall.SIGQUIT {
-		return false
-	}
-	terminal, err := os.Open("/dev/tty")
-	if err != nil {
-		return false
-	}
-	defer terminal.Close()
-	foreground, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
-	return err == nil && foreground == syscall.Getpgrp()
 }
 
 // reapChildren reaps all children, including adopted orphans.

@@ -14,7 +14,7 @@ import (
 
 // The parent may be suspended after it receives the holder's message but before it starts the child.
 func TestChildIsNotStartedAfterDeadline(t *testing.T) {
-	p := &Parent{Path: "/bin/true", Argv: []string{"true"}, toHolder: gob.NewEncoder(io.Discard)}
+	p := &Parent{plan: Plan{Path: "/bin/sh", Argv: []string{"sh", "-c", ":"}}, toHolder: gob.NewEncoder(io.Discard)}
 	p.startCommand(toParent{Before: time.Now().Add(-time.Millisecond)})
 	if p.command != 0 || p.startError == nil {
 		t.Errorf("got PID %d and error %v, want no process and an error", p.command, p.startError)
@@ -29,7 +29,7 @@ func TestHolderReceivesEverySignalAfterChildExits(t *testing.T) {
 	defer signal.Stop(caught)
 	p := &Parent{holder: os.Getpid(), ran: true}
 	for range 2 {
-		p.forward(syscall.SIGHUP)
+		p.forward(relayedSignal{Signal: syscall.SIGHUP})
 		select {
 		case <-caught:
 		case <-time.After(time.Minute):

@@ -17,16 +17,19 @@ type process struct {
 	state              byte // as in ps: Z is a zombie, T is stopped
 }
 
-// tree is the set of descendants of a process, excluding the holder.
-type tree struct{ root, except int }
+// tree is the set of descendants of the parent, excluding the holder.
+type tree struct {
+	root, except int
+	group        *group // also includes these processes and their descendants; may be nil
+}
 
-func (t tree) list() []process {
-	all := processTable()
+func (t tree) list() []process { return t.within(processTable()) }
+
+func (t tree) within(all []process) (found []process) {
 	known := []int{t.root}
-	var found []process
 	for i := 0; i < len(known); i++ {
 		for _, p := range all {
-			if p.parent == known[i] && p.pid != t.except && !slices.Contains(known, p.pid) {
+			if (p.parent == known[i] || t.group.contains(p)) && p.pid != t.except && !slices.Contains(known, p.pid) {
 				known = append(known, p.pid)
 				found = append(found, p)
 			}
@@ -64,9 +67,10 @@ func (t tree) running() bool {
 	return slices.ContainsFunc(t.list(), func(p process) bool { return p.state != 'Z' })
 }
 
-// orphans identifies the child's descendants by their environment variables, even after their
-// parents have exited. This works only on Linux and only for processes of the same user. Either
-// field is sufficient, because a nested quorum run replaces lock, and a script may unset QUORUM_HELD.
+// orphans identifies the child's descendants by their environment variables, in case the parent
+// itself is killed and its tree dissolves. This works only on Linux and only for processes of the same
+// user. Either field is sufficient, because a nested quorum run replaces lock, and a script may unset
+// QUORUM_HELD.
 type orphans struct {
 	lock   []string // the key, token and expiry time, whose combination is unique to the child
 	marker string   // a random entry in QUORUM_HELD, which a nested quorum run passes on

@@ -3,52 +3,152 @@
 package job
 
 import (
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
+	"slices"
+	"strconv"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// HasChildren reports whether this process has a running child. A shell that replaces itself with
-// this program leaves it such children as the reader in 2> >(logger), or the helper in
-// "helper & exec quorum run". In that case, call [Relay] instead of [Parent.Run].
-func HasChildren() bool {
+// Plan describes a job. It is the relay's first message to the parent.
+type Plan struct {
+	Holder []string // the arguments that run this program as the holder
+	Path   string   // the child's executable
+	Argv   []string
+	Grace  time.Duration // from SIGTERM to SIGKILL if the holder dies
+}
+
+// relayedSignal is every later message of the relay.
+type relayedSignal struct {
+	Signal   syscall.Signal
+	Keyboard bool // see fromKeyboard
+}
+
+// Relay starts the parent, forwards signals to it, and returns its exit code. interrupted reports
+// that this process received SIGINT. The parent is this program with the arguments in parentArgs and
+// one more, which it passes to [ConnectToRelay].
+func Relay(parentArgs []string, plan Plan, signals <-chan os.Signal) (code int, interrupted bool, err error) {
+	parent, pipe, err := startParent(parentArgs)
+	if err != nil {
+		return 0, false, fmt.Errorf("start the process that runs the command: %w", err)
+	}
+	defer pipe.Close()
+	exits := make(chan exit)
+	go reapChildren(exits) // ends with the process
+	messages := gob.NewEncoder(pipe)
+	_ = messages.Encode(plan) // it fails only if the parent has exited
 	for {
-		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-		if pid <= 0 && !errors.Is(err, syscall.EINTR) {
-			return err == nil
+		select {
+		case sig := <-signals:
+			interrupted = interrupted || sig == syscall.SIGINT
+			_ = messages.Encode(newRelayedSignal(sig))
+		case e := <-exits:
+			if e.pid != parent {
+				continue
+			}
+			for len(signals) > 0 { // Ctrl-C reaches the child and this process together
+				interrupted = <-signals == syscall.SIGINT || interrupted
+			}
+			return exitCode(e.status), interrupted, nil
 		}
 	}
 }
 
-// Relay runs this program again with the same arguments, forwards signals to it, and returns its
-// exit code. interrupted reports that SIGINT terminated it.
-//
-// A [Parent] treats all its descendants as the command's, because an orphan that it has adopted
-// carries no reliable trace of its origin. The new process has no children yet, so it can never
-// adopt a process that an inherited child started.
-func Relay(signals <-chan os.Signal) (code int, interrupted bool, err error) {
-	// The thread must outlive the new process; see commandAttributes.
-	runtime.LockOSThread()
+// startParent starts the parent, and returns the only writing end of a pipe to it.
+func startParent(args []string) (pid int, pipe *os.File, err error) {
 	program, err := os.Executable()
-	parent := 0
+	if err != nil {
+		return 0, nil, err
+	}
+	reader, pipe, err := os.Pipe()
+	if err != nil {
+		return 0, nil, err
+	}
+	defer reader.Close()
+	// The parent inherits the pipe under an unused number, because the child may need the user's
+	// descriptor 3.
+	inherited, err := syscall.Dup(int(reader.Fd()))
 	if err == nil {
-		parent, err = syscall.ForkExec(program, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: commandAttributes()})
+		defer syscall.Close(inherited)
+		argv := slices.Concat(os.Args[:1], args, []string{strconv.Itoa(inherited)})
+		pid, err = syscall.ForkExec(program, argv, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}})
 	}
 	if err != nil {
-		return 0, false, fmt.Errorf("start the process that runs the command: %w", err)
+		return 0, nil, errors.Join(err, pipe.Close())
 	}
-	exits := make(chan exit)
-	go reapChildren(exits) // ends with the process
-	for {
-		select {
-		case sig := <-signals:
-			_ = syscall.Kill(parent, sig.(syscall.Signal))
-		case e := <-exits:
-			if e.pid == parent {
-				return exitCode(e.status), e.status.Signaled() && e.status.Signal() == syscall.SIGINT, nil
+	return pid, pipe, nil
+}
+
+// ConnectToRelay returns the parent for the job that the relay describes. descriptor is the last
+// argument of this process.
+func ConnectToRelay(descriptor string) (*Parent, error) {
+	fd, err := strconv.Atoi(descriptor)
+	if err != nil {
+		return nil, errInternal
+	}
+	pipe := os.NewFile(uintptr(fd), "from relay")
+	if !isPipe(pipe) {
+		return nil, errInternal
+	}
+	syscall.CloseOnExec(fd)
+	p, messages := &Parent{}, gob.NewDecoder(pipe)
+	if err := messages.Decode(&p.plan); err != nil {
+		return nil, fmt.Errorf("read the job from quorum run: %w", err)
+	}
+	p.relay = receive[relayedSignal](messages)
+	return p, nil
+}
+
+var errInternal = errors.New("this subcommand is internal; use quorum run")
+
+func isPipe(file *os.File) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
+}
+
+// receive returns the messages of another process. The channel is closed when that process exits.
+func receive[T any](decoder *gob.Decoder) <-chan T {
+	messages := make(chan T)
+	go func() { // ends with either process
+		defer close(messages)
+		for {
+			var m T
+			if decoder.Decode(&m) != nil {
+				return
 			}
+			messages <- m
 		}
+	}()
+	return messages
+}
+
+func newRelayedSignal(sig os.Signal) relayedSignal {
+	s := sig.(syscall.Signal)
+	return relayedSignal{s, fromKeyboard(s)}
+}
+
+// fromKeyboard reports whether a signal came from the keyboard, such as Ctrl-C. The terminal signals the
+// whole foreground process group, so the child has already received it.
+func fromKeyboard(sig syscall.Signal) bool {
+	if sig != syscall.SIGINT && sig != syscall.SIGQUIT {
+		return false
 	}
+	foreground, err := foregroundGroup()
+	return err == nil && foreground == syscall.Getpgrp()
+}
+
+// foregroundGroup returns the foreground process group of the controlling terminal, or an error if
+// this process has no such terminal.
+func foregroundGroup() (int, error) {
+	terminal, err := os.Open("/dev/tty")
+	if err != nil {
+		return 0, err
+	}
+	defer terminal.Close()
+	return unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
 }

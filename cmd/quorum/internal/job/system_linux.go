@@ -9,14 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// commandAttributes makes the kernel kill the child when the thread that started it exits. Without
-// the parent, nothing would stop the child when the lock is lost.
-func commandAttributes() *syscall.SysProcAttr {
+// adoptsOrphans reports whether the parent calls adoptOrphans. Tests clear it to run the code of other
+// systems.
+var adoptsOrphans = true
+
+// adoptOrphans makes this process a subreaper, so that orphaned descendants stay in its tree. It
+// returns attributes with which the kernel kills a child when the thread that started it exits.
+func adoptOrphans() *syscall.SysProcAttr {
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
-
-// adoptOrphans makes this process a subreaper, so that orphaned descendants stay in its tree.
-func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
 // processTable reads all processes from /proc.
 func processTable() []process {

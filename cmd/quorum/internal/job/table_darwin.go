@@ -1,0 +1,16 @@
+package job
+
+import "golang.org/x/sys/unix"
+
+// states maps SSTOP and SZOMB of <sys/proc.h> to the letters of ps.
+var states = map[int8]byte{4: 'T', 5: 'Z'}
+
+// processTable reads all processes from the kernel, as ps does.
+func processTable() (all []process) {
+	table, _ := unix.SysctlKinfoProcSlice("kern.proc.all")
+	for i := range table {
+		p := &table[i]
+		all = append(all, process{pid: int(p.Proc.P_pid), parent: int(p.Eproc.Ppid), group: int(p.Eproc.Pgid), state: states[p.Proc.P_stat]})
+	}
+	return all
+}

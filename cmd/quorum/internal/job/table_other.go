@@ -1,0 +1,29 @@
+//go:build unix && !linux && !darwin
+
+package job
+
+import (
+	"bytes"
+	"fmt"
+	"os/exec"
+)
+
+// processTable lists processes with ps, using columns that every Unix supports.
+func processTable() []process {
+	path, err := exec.LookPath("ps")
+	if err != nil {
+		path = "/bin/ps" // PATH may be unset
+	}
+	ps := exec.Command(path, "-A", "-o", "pid=,ppid=,pgid=,state=")
+	out, _ := ps.Output() // it also fails if reapChildren has taken the exit status
+	var all []process
+	for line := range bytes.Lines(out) {
+		var p process
+		var state string
+		if _, err := fmt.Sscan(string(line), &p.pid, &p.parent, &p.group, &state); err == nil && p.pid != ps.Process.Pid {
+			p.state = state[0]
+			all = append(all, p)
+		}
+	}
+	return all
+}
