@@ -12,7 +12,7 @@ SIM_TIME ?= 10m
 SEED ?= $(QUORUM_SIM_SEED)
 TTL ?= 3s
 
-.PHONY: help check test test-integration test-matrix soak race sim sim-protocol torture fuzz oldest bench benchmarks servers clean
+.PHONY: help check cross test test-integration test-matrix soak race sim sim-protocol torture fuzz oldest bench benchmarks servers clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-18s%s\n", $$1, $$2 }'
@@ -24,6 +24,14 @@ check: ## run gofmt, go vet, staticcheck and the repository's own rules
 	GOWORK=off go -C internal/test/tools vet ./...
 	"$$(GOWORK=off go -C internal/test/tools tool -n staticcheck)" $(all)
 	go test -run '^TestRules' ./internal/test/repocheck
+
+# These packages and their dependencies include all code for particular systems. Optimizing would only cost time.
+cross_packages := ./clock ./internal/platform ./internal/testserver ./stores/filestore ./stores/sqlitestore ./cmd/quorum ./cmd/quorum/internal/job
+cross_vet := GOGC=400 CGO_ENABLED=0 go vet -tags noclusters '-gcflags=all=-dwarf=false -N -l' $(cross_packages)
+
+cross: ## compile and vet the code that depends on the operating system for macOS and Windows
+	GOOS=darwin GOARCH=arm64 $(cross_vet)
+	GOOS=windows GOARCH=amd64 $(cross_vet)
 
 test: ## run the unit, property and simulation tests; needs no servers; PACKAGES=./internal/core selects some
 	@scripts/test unit $(PACKAGES)

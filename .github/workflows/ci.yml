@@ -29,3 +29,16 @@ jobs:
           path: ~/.cache/quorum-test/bin
           key: servers-${{ hashFiles('internal/testserver/*/go.sum', 'internal/testserver/leases/*.go') }}
       - run: .ci/run
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.work
+          cache-dependency-path: "**/go.sum"
+      - run: make test
+      - name: Run a command under the default local lock
+        run: go run ./cmd/quorum run --try smoke -- true

@@ -8,16 +8,12 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/consul/api"
 	"github.com/redis/go-redis/v9"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	kerrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/neterror"
@@ -41,13 +37,19 @@ const (
 	Other          Kind = "other"
 )
 
+// classifier returns the kind of an error that it recognizes, and "" otherwise.
+type classifier = func(error) Kind
+
+// clusterClassifiers is set in clusters.go.
+var clusterClassifiers []classifier
+
 // Of returns the kind of a store's error, or "" if err is nil. A timeout that wraps a more specific
 // cause has the kind of that cause.
 func Of(err error) Kind {
 	if err == nil {
 		return ""
 	}
-	for _, classify := range []func(error) Kind{ofLibrary, ofRedis, ofPostgres, ofEtcd, ofConsul, ofKubernetes, ofSystem} {
+	for _, classify := range slices.Concat([]classifier{ofLibrary, ofRedis, ofPostgres}, clusterClassifiers, []classifier{ofSystem}) {
 		if kind := classify(err); kind != "" {
 			return kind
 		}
@@ -100,40 +102,6 @@ func ofPostgres(err error) Kind {
 		return ""
 	}
 	return sqlStates[coded.SQLState()]
-}
-
-func ofEtcd(err error) Kind {
-	switch {
-	case isAny(err, rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty, rpctypes.ErrInvalidAuthToken):
-		return Authentication
-	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return Permission
-	case errors.Is(err, rpctypes.ErrNoSpace):
-		return RejectsWrites
-	}
-	return ""
-}
-
-func ofConsul(err error) Kind {
-	switch status, _ := errors.AsType[api.StatusError](err); {
-	case status.Code != http.StatusForbidden:
-		return ""
-	case strings.Contains(status.Body, "ACL not found"): // Consul uses one status for both
-		return Authentication
-	}
-	return Permission
-}
-
-func ofKubernetes(err error) Kind {
-	switch {
-	case kerrors.IsUnauthorized(err):
-		return Authentication
-	case kerrors.IsForbidden(err):
-		return Permission
-	case kerrors.IsTimeout(err), kerrors.IsServerTimeout(err):
-		return Timeout
-	}
-	return ""
 }
 
 // timeoutError is the error of a call that the library stopped waiting for.

@@ -25,10 +25,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/config"
 	"github.com/quorumlock/quorum/internal/machinestores"
-	"github.com/quorumlock/quorum/stores/consulstore"
-	"github.com/quorumlock/quorum/stores/etcdstore"
 	"github.com/quorumlock/quorum/stores/filestore"
-	"github.com/quorumlock/quorum/stores/kubestore"
 	"github.com/quorumlock/quorum/stores/pgstore"
 	"github.com/quorumlock/quorum/stores/redisstore"
 	"github.com/quorumlock/quorum/stores/sqlitestore"
@@ -120,7 +117,12 @@ func (f *Flags) apply(flags *pflag.FlagSet, names []string) error {
 		return err
 	}
 	for name := range f.from { // reset the values of the previous read
-		if err := flags.Lookup(name).Value.Set(flags.Lookup(name).DefValue); err != nil {
+		flag := flags.Lookup(name)
+		value := flag.DefValue
+		if flag.Value.Type() == "duration" {
+			value = cmp.Or(value, "0") // a zero default is hidden from the help text
+		}
+		if err := flag.Value.Set(value); err != nil {
 			return err
 		}
 	}
@@ -303,9 +305,12 @@ func OpenWith(ctx context.Context, s quorum.Strategy, dsns []string, wrap func(q
 
 // allOpeners returns an opener for every kind of store that the CLI supports.
 func allOpeners() []quorum.Opener {
-	return []quorum.Opener{filestore.Opener(), sqlitestore.Opener(), redisstore.Opener(), pgstore.Opener(),
-		consulstore.Opener(), etcdstore.Opener(), kubestore.Opener()}
+	return append([]quorum.Opener{filestore.Opener(), sqlitestore.Opener(), redisstore.Opener(), pgstore.Opener()}, clusterOpeners...)
 }
+
+// clusterOpeners is set in clusters.go. The build tag noclusters omits that file, so that make cross
+// need not compile the large client libraries of these stores for each system.
+var clusterOpeners []quorum.Opener
 
 // silentLogger discards go-redis's logs about unavailable servers, which duplicate the errors of
 // package quorum.
