@@ -18,6 +18,7 @@ func TestDocumentedLimits(t *testing.T) {
 	}
 	want := quorum.Limits{
 		MinTTL: consulstore.SessionMin, MaxKey: 512, Reach: quorum.ReachCluster, Shares: true, Watches: true, Queues: true, Forgets: true,
+		Cost: 3,
 	}
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)

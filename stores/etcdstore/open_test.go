@@ -132,7 +132,7 @@ func TestDocumentedLimits(t *testing.T) {
 	}
 	want := quorum.Limits{
 		MinTTL: time.Second, Grain: time.Second, MaxKey: 512, Reach: quorum.ReachCluster, Shares: true, Watches: true, Queues: true,
-		Forgets: true,
+		Forgets: true, Cost: 2,
 	}
 	l := s.Limits()
 	if l != want {

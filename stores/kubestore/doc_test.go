@@ -45,7 +45,7 @@ func TestDocumentedLimits(t *testing.T) {
 	}
 	want := quorum.Limits{
 		MinTTL: kubestore.MinTTL, MaxKey: 512, Reach: quorum.ReachCluster, Shares: true, Watches: true, Forgets: true,
-		Observe: kubestore.MinTTL,
+		Observe: kubestore.MinTTL, Cost: 4,
 	}
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)

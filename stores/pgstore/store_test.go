@@ -326,7 +326,7 @@ func TestDocumentedLimits(t *testing.T) {
 	s, _, _ := fresh(t)
 	want := quorum.Limits{
 		MinTTL: time.Millisecond, Grain: time.Microsecond, MaxKey: 512, Reach: quorum.ReachCluster, Shares: true, Watches: true,
-		Queues: true, Forgets: true,
+		Queues: true, Forgets: true, Cost: 1,
 	}
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
