@@ -84,14 +84,15 @@ func (q *Quorum) restoreCallLimit(now clock.Instant) {
 
 // awaitLongCalls keeps the timeout of a long call from failing the release that waits for it (I2).
 // The store may have recovered since the call was sent, so the release gets an attempt of its own.
-func (q *Quorum) awaitLongCalls() {
+func (q *Quorum) awaitLongCalls(now clock.Instant) {
 	if q.failedRounds == 0 {
 		return
 	}
 	q.failedRounds = 0
 	for i := range q.members {
-		if m := &q.members[i]; q.awaitsLongCall(m) {
+		if m := &q.members[i]; m.busy && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit {
 			m.call.limit = m.call.limit.Add(q.cfg.CallLimit)
+			m.timedOut = now >= m.call.limit
 		}
 	}
 }

@@ -140,17 +140,24 @@ func TestReleaseDoesNotWaitForLongRenewalOfHungMinority(t *testing.T) {
 	}
 }
 
+// The second round lasts from 6 s until just after 8 s.
 func TestReleaseSucceedsIfStoreRecoversDuringLongRenewal(t *testing.T) {
-	r := newRenewals(15*time.Second, func(sent clock.Instant) (time.Duration, core.Outcome) {
-		if sent < at(7500*ms) {
-			return hung, core.Unknown
+	for _, releaseAt := range []time.Duration{7500 * ms, 8001 * ms} {
+		r := newRenewals(15*time.Second, func(sent clock.Instant) (time.Duration, core.Outcome) {
+			if sent < at(7500*ms) {
+				return hung, core.Unknown
+			}
+			return 0, core.Granted
+		})
+		r.runUntil(7500 * ms)
+		r.replies[0].at = at(8002 * ms)
+		if r.now = at(releaseAt); r.now >= r.Next() {
+			r.Wake(r.now) // the call has timed out, but has not returned yet
 		}
-		return 0, core.Granted
-	})
-	r.runUntil(7500 * ms)
-	r.Release(r.now)
-	r.runUntil(12 * time.Second)
-	if notices := r.Notices(); !slices.Contains(notices, core.Notice{Kind: core.NoticeReleased, OK: true}) {
-		t.Errorf("the release did not succeed: %+v", notices)
+		r.Release(r.now)
+		r.runUntil(12 * time.Second)
+		if notices := r.Notices(); !slices.Contains(notices, core.Notice{Kind: core.NoticeReleased, OK: true}) {
+			t.Errorf("the release at %v did not succeed: %+v", releaseAt, notices)
+		}
 	}
 }

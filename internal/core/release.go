@@ -30,7 +30,7 @@ func (q *Quorum) Release(now clock.Instant) {
 		q.heldVotes = q.Votes()
 	}
 	q.phase, q.round.active, q.promotion = PhaseReleasing, false, nil
-	q.awaitLongCalls()
+	q.awaitLongCalls(now)
 	for i := range q.members {
 		q.members[i].want = wantNothing
 		q.members[i].releaseAnswered, q.members[i].releaseFailed = false, false
