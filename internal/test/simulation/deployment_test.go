@@ -10,10 +10,10 @@ import (
 // deployment.mu.
 type change struct {
 	plannedChange
-	followsAbandon bool // the previous change was abandoned
-	rollingOut     bool // clients are being configured, and no command has run yet
-	required       bool // the stores may reject clients that do not follow it
-	opened         bool
+	revisits   bool // it involves the old set of the previous change, which was abandoned or is being reversed
+	rollingOut bool // clients are being configured, and no command has run yet
+	required   bool // the stores may reject clients that do not follow it
+	opened     bool
 	// opening means that an operator has tried to open the new set, although the plan is to abandon
 	// the change. Only the operator uses it.
 	opening bool

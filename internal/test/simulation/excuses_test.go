@@ -114,8 +114,8 @@ var (
 			"that store does not serve lock values until they have been restored, although it has lost no data.")
 	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/membership.md",
 		"The command cannot restore the stage if the old servers are gone, or if an outdated client has used the empty stores first.")
-	excuseDelayedStage = permit("delayed request of an abandoned change", "docs/membership.md",
-		"A delayed request can make an abandoned change appear to be in progress; abandon it again.")
+	excuseDelayedStage = permit("delayed request of an earlier change", "docs/membership.md",
+		"A delayed request can make a change that you have abandoned or reversed appear to be in progress; abandon that change.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/membership.md",
 		"If you add such a store again within one TTL, those votes can block the key until they expire, and keep a later lease from moving.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",

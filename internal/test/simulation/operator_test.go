@@ -21,7 +21,7 @@ func (s *simulation) operate(ctx context.Context, r *random) {
 		if s.restoreStage(ctx, r, c); s.stranded.Load() {
 			return
 		}
-		c = &change{plannedChange: planned, followsAbandon: c != nil && c.abandon}
+		c = &change{plannedChange: planned, revisits: c != nil && (c.abandon || planned.to == c.from)}
 		if s.performChange(ctx, r, c, s.changes[i+1:]); c.abandon != planned.abandon {
 			break // the later changes start from another set
 		}
