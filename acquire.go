@@ -376,7 +376,8 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 		p.retry = retryRecovered
 	case mayRepeat && n.Failure == core.FailureHeld && l.locker.releases(l.Key()):
 		p.retry = retryAllStores
-	case n.End == core.EndDecided && l.route != nil && (n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch):
+	case n.End == core.EndDecided && l.route != nil && (n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch),
+		n.End == core.EndWaitLimit && l.route != nil && hasRejection(failure) && !errors.Is(failure, ErrHeld):
 		p.retry, p.interruption = retryMoved, failure
 	default:
 		l.emitFailure(now, failure)

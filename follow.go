@@ -174,11 +174,21 @@ func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Lo
 		if err != nil || side.owner.isClosed() {
 			continue
 		}
-		// If the two sides differ only in MaxTTL, the legacy fingerprint of one change can equal the
-		// fingerprint of the other, which then takes precedence.
 		found := p.read(ctx)
-		if found.Status == core.StatusServed && found.Position != core.PositionOld && (next == nil || next.joint.legacy && !p.joint.legacy) {
+		if found.Status != core.StatusServed || found.Position == core.PositionOld {
+			continue
+		}
+		// If the two sides differ only in MaxTTL, the legacy fingerprint of one change can equal the
+		// fingerprint of the other. The other is more likely, but only the shorter TTL is safe for both.
+		other := next
+		if next == nil || next.joint.legacy && !p.joint.legacy {
 			next, at, end = p, found, side.Position
+		} else {
+			other = p
+		}
+		if fingerprint := next.joint.fingerprint(); other != nil && other.joint.fingerprint() == fingerprint {
+			next.joint.ttlBound = min(next.joint.ttlBound, other.joint.ttlBound)
+			next.joint = next.joint.withJoint(uint64(fingerprint))
 		}
 	}
 	return next, at, end

@@ -51,8 +51,11 @@ func (l *Locker) follow(ctx context.Context, p *changePlan, at core.Location, mo
 	}
 	c := &followedChange{locker: l, from: p.from, to: p.to}
 	if previous := l.change.Load(); previous != nil {
-		for _, b := range previous.route.Load().backends() {
-			c.earlier = append(c.earlier, b.fingerprint)
+		c.earlier = previous.earlier // still valid if c replaces a change that has not taken place
+		if last := previous.route.Load(); last.old.fingerprint != r.old.fingerprint {
+			c.earlier = []Fingerprint{last.old.fingerprint, last.joint.fingerprint}
+		} else if !slices.Contains(c.earlier, last.joint.fingerprint) {
+			c.earlier = append(slices.Clip(c.earlier), last.joint.fingerprint)
 		}
 	}
 	_, _ = rand.Read(c.marker.ID[:]) // it never returns an error

@@ -123,14 +123,13 @@ func (l *Locker) backendToResume(current *backend, set Fingerprint) (*backend, b
 	if c == nil {
 		return current, set == current.fingerprint
 	}
-	switch r := c.route.Load(); set {
-	case r.old.fingerprint:
-		if r.target() == core.PositionBridge {
-			return r.old, true
-		}
+	switch r := c.route.Load(); {
+	case set == r.joint.fingerprint, set == r.new.fingerprint:
 		return current, true
-	case r.joint.fingerprint, r.new.fingerprint:
-		return current, true
+	case set != r.old.fingerprint && !slices.Contains(c.earlier, set):
+		return current, false
+	case r.target() == core.PositionBridge:
+		return r.old, true
 	}
-	return current, slices.Contains(c.earlier, set)
+	return current, true
 }

@@ -109,6 +109,7 @@ type SetChange struct {
 	stages    [MaxMembers]ChangeStage // the stages that those responses imply
 	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
 	retired   Set                     // see Member
+	wiped     Set                     // stores that may have lost data within the last MaxTTL; only an abandon reads this
 	hung      Set                     // stores whose last call timed out; surveys do not wait for them
 	seenEarly Set                     // stores that served only the new set in the last survey, which did not show it open
 	failing   Set                     // stores whose last update failed
@@ -211,7 +212,7 @@ func (c *SetChange) all() Set { return c.cfg.OldStores | c.cfg.NewStores }
 
 func (c *SetChange) survey(now clock.Instant) {
 	c.startTask(now, taskSurvey, c.all())
-	c.silent, c.retired = c.all(), 0
+	c.silent, c.retired, c.wiped = c.all(), 0, 0
 	for i := range c.cfg.Old.N() {
 		c.send(i, ReadSets, func(*Request) {})
 	}
@@ -252,6 +253,9 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 			c.sets[store], c.stages[store] = a.Sets, c.stageOf(a.Sets)
 			if a.Retired {
 				c.retired = c.retired.With(store)
+			}
+			if a.Step.Quarantine != "" && !a.Step.Over {
+				c.wiped = c.wiped.With(store)
 			}
 		case taskMove:
 			c.moved = true

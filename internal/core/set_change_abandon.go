@@ -44,7 +44,7 @@ func (c *SetChange) abandon(now clock.Instant) {
 		c.finish(true)
 	case anyCommitted && !c.cfg.Old.Met(r.old|joined|c.silent):
 		c.finish(true)
-	case !restored && c.mayHideOpening(r.empty) && (anyCommitted || c.silent&c.cfg.OldStores != 0),
+	case !restored && c.mayHideOpening(r.empty|c.wiped) && (anyCommitted || c.silent&c.cfg.OldStores != 0),
 		anyCommitted && !c.cfg.Old.Met(r.old|joined):
 		c.pause(now, changePause)
 	case !restored && joined != 0:
@@ -69,17 +69,20 @@ func (c *SetChange) abandon(now clock.Instant) {
 }
 
 // mayHideOpening reports whether a quorum may have served the new set although no store shows that.
-// A store that has lost its data is empty, or looks like any other once a joint client has used it,
-// so any one store may have forgotten the opening. That is harmless if the old set has no quorum
+// lost holds the empty and the quarantined stores, which include every store that has lost the vote
+// of a valid lease. A store that has recovered looks like any other, so the tokens and values of the
+// new set are protected against one such store. A loss is harmless if the old set has no quorum
 // without that store, because its quarantine outlasts the votes that it lost.
-func (c *SetChange) mayHideOpening(empty Set) bool {
-	hides := func(lost Set) bool { return c.cfg.New.Met(c.silent|lost) && c.cfg.Old.Met(c.Responsive()&^(lost&c.cfg.NewStores)) }
+func (c *SetChange) mayHideOpening(lost Set) bool {
+	hides := func(lost Set) bool {
+		return c.cfg.New.Met(c.silent|lost) && c.cfg.Old.Met(c.Responsive()&^(lost&c.cfg.NewStores))
+	}
 	for i := range c.cfg.Old.N() {
 		if hides(Set(0).With(i)) {
 			return true
 		}
 	}
-	return c.cfg.New.Met(c.silent) || hides(empty)
+	return c.cfg.New.Met(c.silent) || hides(lost)
 }
 
 // servedWithOld reports whether some store serves one of the given sets together with the old set,

@@ -87,7 +87,8 @@ func Run(ctx context.Context, cfg Config) Result {
 	sets.Request.MaxTTL, sets.CallLimit, sets.ScanLimit = cfg.Stores.Request.MaxTTL, cfg.Stores.Request.Limit, core.ScanLimit
 	c.machine = core.NewSetChange(sets)
 	c.driver = driver.New(ctx, c.machine, c, &driver.Config{
-		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock}, Stores: len(cfg.Joint.Set.Members), Clock: cfg.Clock,
+		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock, cfg.Until == core.ChangeOld},
+		Stores:    len(cfg.Joint.Set.Members), Clock: cfg.Clock,
 	})
 	err := c.run(ctx)
 	r := c.result()
@@ -205,13 +206,14 @@ func (c *change) failure(foreign []string, done bool) error {
 		"if an unfinished change is the cause, abandon that change", names, belong)
 }
 
-// changeTransport adds the records of retired sets to a survey, and keeps a store's values complete
-// while a change raises its fencing tokens.
+// changeTransport adds the records of retired sets to a survey, and the quarantines to that of an
+// abandon. It also keeps a store's values complete while a change raises its fencing tokens.
 type changeTransport struct {
 	driver.Transport
 	stores   *Stores
 	replicas *replica.Set
 	clock    clock.Clock
+	abandons bool
 }
 
 // Send implements [driver.Transport].
@@ -224,6 +226,14 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 	}
 	if send(); r.Verb == core.ReadSets && reply.Err == nil {
 		reply.Answer.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Answer.Sets, begin)
+		if sets := reply.Answer.Sets; t.abandons && sets.Has(r.Set) { // a request for another set would be rejected
+			read := *r
+			read.Verb = core.ReadStep
+			step := t.Transport.Send(ctx, store, &read)
+			if reply.Answer.Step = step.Answer.Step; step.Err != nil {
+				return step
+			}
+		}
 	}
 	return reply
 }

@@ -28,7 +28,9 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	if !from(func(i int) bool { return !errors.Is(v[i].err, ErrUnsupported) }) {
 		return nil // no write can have succeeded
 	}
-	if !s.covers(from, v.complete) {
+	// Data loss in an opened set also requires a restoration, and no client may be running to do it.
+	mayHelp := func(i int) bool { return v.complete(i) || !v.responded(i) }
+	if !s.covers(from, v.complete) || !s.covers(s.WriteQuorum(ctx), mayHelp) {
 		if err := s.restore(ctx, func() bool { return false }); err != nil {
 			return err
 		}

@@ -198,9 +198,11 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q := r.entry(w.Key()).find(w.Pace())
-	q.refused, q.outcome, q.holder = true, why, by
 	i := q.indexOf(w)
-	q.waiters[i].admitted, first = false, i == 0
+	q.refused, q.waiters[i].admitted, first = true, false, i == 0
+	if first || q.outcome == core.FailureNone { // only the head reports when the reason changes
+		q.outcome, q.holder = why, by
+	}
 	if first && why == core.FailureNoQuorum {
 		for _, o := range q.waiters[1:] {
 			if o.FailOnOutage() {
@@ -211,7 +213,7 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 	return first, impatient
 }
 
-// LastOutcome returns why the latest attempt in w's queue failed, and the holder at that time.
+// LastOutcome returns why the latest attempt of the head of w's queue failed, and the holder at that time.
 func (r *Registry) LastOutcome(w Waiter) (core.Failure, Holder) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

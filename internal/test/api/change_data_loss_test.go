@@ -161,3 +161,21 @@ func TestRepeatedChangeDoesNotMakeACompletedChangeAbandonable(t *testing.T) {
 		})
 	}
 }
+
+func TestChangeCompletesWithoutClientsAfterAnOpenedMajorityLostItsData(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := b.lockerFor(r.old)
+		if err := must(t, l, "k").SetValue(t.Context(), "v"); err != nil {
+			t.Fatal(err)
+		}
+		_ = l.Close(t.Context())
+		r.advance(0, quorum.ChangeOpened)
+		b.memory[3].Restart(false)
+		b.memory[4].Restart(false)
+		r.change(quorum.ChangeDone)
+		if value, err := b.lockerFor(r.new).Value(t.Context(), "k"); value != "v" || err != nil {
+			t.Errorf("Value = %q, %v", value, err)
+		}
+	})
+}

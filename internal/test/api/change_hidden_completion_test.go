@@ -60,6 +60,32 @@ func TestAbandonDoesNotTrustStoresThatLostTheOpening(t *testing.T) {
 	}
 }
 
+func TestAbandonDoesNotTrustTwoNewStoresThatLostTheOpening(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		b.useOnce(r.old)
+		r.advance(0, quorum.ChangeJoined)
+		isolated := r.without(1, 4)
+		contender := isolated.client()
+		isolated.down(0, 3)
+		r.without(2, 5).change(quorum.ChangeOpened)
+		b.memory[0].Restart(false)
+		isolated.heal(0)
+		_, _ = contender.Acquire(t.Context(), "other", quorum.Wait(time.Minute)) // binds and recovers store 0
+		holder := must(t, r.without(5).lockerFor(r.new), "k", quorum.NoRenew())
+		b.settle()
+		b.memory[3].Restart(false)
+		isolated.heal(3)
+		_, _ = contender.Acquire(t.Context(), "other", quorum.Wait(2*time.Second)) // binds store 3
+		b.memory[4].Restart(false)
+		isolated.heal(4)
+		if _, err := isolated.attempt(quorum.ChangeOld, 3*time.Second); err == nil {
+			t.Error("an opened change was abandoned")
+			checkSingleHolder(t, holder, contender, 5*time.Second)
+		}
+	})
+}
+
 func TestAbandonProceedsOnceEmptyServersReplaceTheLostOldOnes(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}

@@ -275,34 +275,3 @@ func TestChangeCannotBeAbandonedOnceAnOldQuorumHasCommitted(t *testing.T) {
 		}
 	})
 }
-
-func TestClientThatMissedAnAbandonFollowsTheNextChange(t *testing.T) {
-	for _, stage := range []quorum.ChangeStage{quorum.ChangeJoined, quorum.ChangeDone} {
-		t.Run(stage.String(), func(t *testing.T) {
-			inBubble(t, 9, func(t *testing.T, b *bed) {
-				first := rollout{b, threeStores, otherStores}
-				isolated := first.without()
-				l := isolated.client()
-				first.advance(3*time.Second, quorum.ChangeJoined)
-				isolated.down(0, 1, 2)
-				first.advance(0, quorum.ChangeOld)
-				next := rollout{b, threeStores, thirdStores}
-				next.advance(0, stage)
-				isolated.heal(0, 1, 2)
-				must(t, next.follow(l), "k", quorum.Wait(0))
-			})
-		})
-	}
-}
-
-func TestAbandonedMaxTTLDoesNotLimitTheNextChange(t *testing.T) {
-	inBubble(t, 5, func(t *testing.T, b *bed) {
-		old := layout{stores: threeStores.stores, maxTTL: time.Minute}
-		l := rollout{b, old, layout{stores: old.stores, maxTTL: 5 * time.Second}}.client()
-		must(t, l, "used")
-		next := rollout{b, old, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
-		next.advance(0, quorum.ChangeJoined)
-		next.follow(l)
-		must(t, l, "k", quorum.Wait(0), quorum.TTL(time.Minute))
-	})
-}

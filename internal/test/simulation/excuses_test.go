@@ -124,8 +124,11 @@ var (
 		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
 	excuseAbandonTooLate = permit("late abandonment", "docs/membership.md",
 		"You can abandon a change until it begins to enter opened.")
+	excuseAmbiguousMaxTTL = permit("MaxTTL of a missed change", "docs/membership.md",
+		"A client that has missed the outcome of a change of MaxTTL keeps the lower value as its limit until the next change is opened or abandoned.")
 	excuseAbandonNeedsAll = permit("abandon without all old stores", "docs/membership.md",
-		"If the unreachable stores and any one other store could form a quorum of the new set, every old store must therefore respond.")
+		"Every old store must therefore respond if the unreachable stores could form a quorum of the new set together with any one other store, "+
+			"or with the empty and quarantined ones.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/membership.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
 	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/membership.md",

@@ -219,7 +219,10 @@ func (op *operation) explainInvalidTTL() *excuse {
 	for known.from > 0 && s.timeline.lackedQuorum(op.client.process, span{known.from, known.from + noticeLimit}) {
 		known.from -= readingInterval
 	}
-	return excuseTTLLimit.when(op.ttl > s.timeline.lowestMaxTTL(known))
+	abandonedLower := func(c plannedChange) bool { return c.abandon && c.to.stores == c.from.stores && op.ttl > c.to.maxTTL }
+	missed := s.timeline.affected(op.client.process, s.from(0), unavailable) != 0
+	return cmp.Or(excuseTTLLimit.when(op.ttl > s.timeline.lowestMaxTTL(known)),
+		excuseAmbiguousMaxTTL.when(missed && s.timeline.changing(known) && slices.ContainsFunc(s.changes, abandonedLower)))
 }
 
 // explainHeld requires another call that may have had votes or queue entries.
@@ -393,7 +396,8 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 	window := s.from(begin).since(p.lateLimit)
 	e := cmp.Or(excuseChangeNeedsQuorum.when(s.timeline.lackedQuorum(p, window)),
 		excuseChangeRepeated.when(s.timeline.affected(p, window, recovering) != 0),
-		excuseAbandonNeedsAll.when(stage == quorum.ChangeOld && c.mayHideOpening(s.timeline.affected(p, window, unavailable))))
+		excuseAbandonNeedsAll.when(stage == quorum.ChangeOld &&
+			c.mayHideOpening(s.timeline.affected(p, window, unavailable), storeMask(s.initialized.Load()))))
 	switch {
 	case errors.Is(err, quorum.ErrMismatch) && s.timeline.affected(nil, s.instant(), stageLost) != 0:
 		s.strand(excuseStageUnrecoverable)
@@ -409,7 +413,7 @@ func (s *simulation) judgeChange(ctx context.Context, p *process, c *change, sta
 		s.require("error/Change/store left behind", excuseStoreLeftBehind.when(s.timeline.affected(p, window, unavailable) != 0), "%v to %v: %v", p, stage, err)
 	case err != nil:
 		s.require("error/Change", e, "%v to %v: %v", p, stage, err)
-	case s.now()-begin > max(c.from.maxTTL, c.to.maxTTL)+15*time.Second:
+	case s.now()-begin > max(c.from.maxTTL, c.to.maxTTL)+15*time.Second+100*p.latency: // a change takes many round trips
 		s.require("stall/Change", e, "%v to %v since %v", p, stage, begin)
 	}
 }

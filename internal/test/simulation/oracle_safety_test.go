@@ -18,7 +18,7 @@ func (s *simulation) checkExclusion(h *holding) {
 			return
 		}
 		s.history.held = slices.DeleteFunc(s.history.held, func(o *holding) bool {
-			return s.claimOf(o) == "" && !o.running && !o.keptByMinHold(s.now())
+			return s.claimOf(o) == "" && o.Remaining() <= 0 && !o.running && !o.keptByMinHold(s.now())
 		})
 		for _, o := range s.history.held {
 			claim := s.claimOf(o)

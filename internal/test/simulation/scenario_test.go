@@ -35,8 +35,9 @@ func (c plannedChange) result() storeSet {
 }
 
 // mayHideOpening reports whether the failed stores include an old one, and form a quorum of the new
-// set together with one other store.
-func (c plannedChange) mayHideOpening(failed storeMask) bool {
+// set together with the added stores that are not initialized and one other store.
+func (c plannedChange) mayHideOpening(failed, initialized storeMask) bool {
+	failed |= c.to.stores &^ c.from.stores &^ initialized
 	return failed&c.from.stores != 0 && slices.ContainsFunc(c.to.stores.ids(), func(id int) bool { return c.to.hasQuorumWithout(^(failed | only(id))) })
 }
 

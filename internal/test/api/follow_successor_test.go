@@ -1,0 +1,130 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// joinAsEarlierRelease brings a change that adds stores and raises MaxTTL to ChangeJoined, with the
+// joint fingerprint of e4968a2b, which omits the shorter MaxTTL.
+func (r rollout) joinAsEarlierRelease(t *testing.T) {
+	scratch := rollout{newBed(t, len(r.memory), quorum.Consensus()), layout{stores: r.old.stores, maxTTL: r.new.maxTTL}, r.new}
+	scratch.useOnce(scratch.old)
+	scratch.advance(0, quorum.ChangeJoined)
+	joint := serves(t, scratch.bed, 0)[0]
+	for _, i := range r.new.stores {
+		old := serves(t, r.bed, i)
+		request := r.request("")
+		if err := r.memory[i].Serve(t.Context(), request, old, append(old[:len(old):len(old)], joint)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.advance(0, quorum.ChangeJoined)
+	if got := serves(t, r.bed, 0); len(got) != 1 || got[0] != joint {
+		t.Fatalf("store 0 serves %v, want %v", got, joint)
+	}
+}
+
+func TestNextChangeOfAnEarlierReleaseKeepsTheShorterMaxTTL(t *testing.T) {
+	short, long := layout{stores: threeStores.stores, maxTTL: 5 * time.Second}, layout{stores: threeStores.stores, maxTTL: time.Minute}
+	for name, prepare := range map[string]func(b *bed) (l *quorum.Locker, reconnect func()){
+		"the client followed no change": func(b *bed) (*quorum.Locker, func()) {
+			b.useOnce(short)
+			return b.lockerFor(short), func() {}
+		},
+		"the client missed a completed change": func(b *bed) (*quorum.Locker, func()) {
+			b.useOnce(long)
+			first := rollout{b, long, short}
+			isolated := first.without()
+			l := isolated.client()
+			isolated.down(0, 1, 2)
+			first.advance(0, quorum.ChangeDone)
+			return l, func() { isolated.heal(0, 1, 2) }
+		},
+		"the previous change never began": func(b *bed) (*quorum.Locker, func()) {
+			b.useOnce(short)
+			return rollout{b, short, long}.client(), func() {}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 5, func(t *testing.T, b *bed) {
+				l, reconnect := prepare(b)
+				next := rollout{b, short, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
+				next.joinAsEarlierRelease(t)
+				reconnect()
+				to := b.lockerFor(next.new)
+				result, err := quorum.DuringChange(t.Context(), l, to)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer result.Close(context.Background())
+				holder := must(t, result, "k", quorum.Wait(time.Minute))
+				next.advance(0, quorum.ChangeOld)
+				checkSingleHolder(t, holder, b.lockerFor(short), 10*time.Second)
+			})
+		})
+	}
+}
+
+func TestLeaseOfThePreviousChangeIsResumedWhileTheNextIsJoining(t *testing.T) {
+	inBubble(t, 9, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, otherStores}
+		ahead := r.client()
+		r.advance(0, quorum.ChangeJoined)
+		joint, err := quorum.Between(b.lockerFor(r.old), b.lockerFor(r.new))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer joint.Close(t.Context())
+		r.advance(0, quorum.ChangeOpened)
+		lease := must(t, joint, "k")
+		b.settle()
+		data, err := lease.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.advance(0, quorum.ChangeDone)
+		next := rollout{b, otherStores, thirdStores}
+		next.follow(ahead)
+		next.advance(2*time.Second, quorum.ChangeJoining)
+		if _, err := ahead.Resume(t.Context(), data); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestClientThatMissedAnAbandonFollowsTheNextChange(t *testing.T) {
+	for _, stage := range []quorum.ChangeStage{quorum.ChangeJoined, quorum.ChangeDone} {
+		t.Run(stage.String(), func(t *testing.T) {
+			inBubble(t, 9, func(t *testing.T, b *bed) {
+				first := rollout{b, threeStores, otherStores}
+				isolated := first.without()
+				l := isolated.client()
+				first.advance(3*time.Second, quorum.ChangeJoined)
+				isolated.down(0, 1, 2)
+				first.advance(0, quorum.ChangeOld)
+				next := rollout{b, threeStores, thirdStores}
+				next.advance(0, stage)
+				isolated.heal(0, 1, 2)
+				must(t, next.follow(l), "k", quorum.Wait(0))
+			})
+		})
+	}
+}
+
+func TestClientDoesNotReturnToTheMaxTTLOfAChangeThatNeverBegan(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, b *bed) {
+		old := layout{stores: threeStores.stores, maxTTL: time.Minute}
+		l := rollout{b, old, layout{stores: old.stores, maxTTL: 5 * time.Second}}.client()
+		must(t, l, "used")
+		next := rollout{b, old, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
+		next.advance(0, quorum.ChangeJoined)
+		next.follow(l)
+		next.advance(3*time.Second, quorum.ChangeOld)
+		must(t, l, "k", quorum.Wait(5*time.Second), quorum.TTL(time.Minute))
+	})
+}
