@@ -39,10 +39,10 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 			return withEndCause(withReasons(err, dropRejection), ctx.Err())
 		case moved:
 			continue
+		case found.Status == core.StatusServed && !repeated && (rejected || hasRejection(err)):
+			repeated = true // the stores may have returned to this set since they rejected op
 		case !rejected || found.Status == core.StatusMismatch:
 			return err
-		case found.Status == core.StatusServed && !repeated:
-			repeated = true // the stores may have returned to this set since they rejected op
 		default:
 			return withReasons(err, func(e *OpError) {
 				if len(e.Votes) > 0 && (e.Op != "check" || granted(e.Votes) < e.Need) { // Check also reports a single store

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,5 +56,26 @@ func TestWaitThatElapsesInAnAttemptOnTheOldSetIsNotAnOutage(t *testing.T) {
 		order := queryOrderOf(mustCombine(t, quorum.Consensus(), b.spoil[0], b.spoil[1], b.spoil[2]), "k")
 		slow.inject(onVerb(storetest.VerbAcquire, storetest.Latency(200*time.Millisecond)), order[1:]...)
 		must(t, l, "k", quorum.Wait(100*time.Millisecond))
+	})
+}
+
+// Stores that an abandon has already returned to the old set may be caught up by a joint client again.
+func TestCallThatStoresRejectedOnlyBrieflyIsRepeated(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l := r.client()
+		r.advance(3*time.Second, quorum.ChangeJoining)
+		if err := must(t, l, "k").SetValue(t.Context(), "v"); err != nil {
+			t.Fatal(err)
+		}
+		b.settle()
+		for _, i := range []int{1, 2} {
+			var once atomic.Bool
+			first := func(c storetest.Call) bool { return c.Request.Key == "k" && !once.Swap(true) }
+			b.inject(storetest.On(first, storetest.Fail(&quorum.RefusedError{Outcome: quorum.OutcomeMismatch})), i)
+		}
+		if value, err := l.Value(t.Context(), "k"); value != "v" || err != nil {
+			t.Errorf("Value = %q, %v", value, err)
+		}
 	})
 }
