@@ -24,7 +24,8 @@ type backendConfig struct {
 
 	// The following fields are set only for the joint set of a membership change; see Between.
 	from, to membership.Side
-	ttlBound time.Duration // the longest TTL of a lease, which may be less than maxTTL
+	ttlBound time.Duration // the shorter MaxTTL of the two sets
+	ttlCap   time.Duration // a further limit on TTLs that is not part of the fingerprint, or 0
 	legacy   bool          // an earlier release began the change, so the fingerprint omits ttlBound
 }
 
@@ -33,7 +34,7 @@ func (c backendConfig) fingerprint() Fingerprint {
 	if c.legacy {
 		return Fingerprint(c.set.shape.Fingerprint(c.maxTTL))
 	}
-	return Fingerprint(c.set.shape.JointFingerprint(c.maxTTL, c.ttlLimit()))
+	return Fingerprint(c.set.shape.JointFingerprint(c.maxTTL, cmp.Or(c.ttlBound, c.maxTTL)))
 }
 
 // withJoint returns the variant of a joint set's configuration that has the given fingerprint.
@@ -45,7 +46,9 @@ func (c backendConfig) withJoint(fingerprint uint64) backendConfig {
 }
 
 // ttlLimit returns the longest TTL of a lease.
-func (c *backendConfig) ttlLimit() time.Duration { return cmp.Or(c.ttlBound, c.maxTTL) }
+func (c *backendConfig) ttlLimit() time.Duration {
+	return min(cmp.Or(c.ttlBound, c.maxTTL), cmp.Or(c.ttlCap, c.maxTTL))
+}
 
 // backend is everything in a Locker that depends on its set of stores and on MaxTTL. Operations
 // that contact the stores are its methods, and a lease keeps the backend that holds its votes.

@@ -36,7 +36,7 @@ func newBetween(c backendConfig, to *Locker, options []Option) (*Locker, error) 
 }
 
 func betweenSettings(c backendConfig, to *Locker, options []Option) (settings, error) {
-	s := *to.defaults.limitTTL(c.ttlBound)
+	s := *to.defaults.limitTTL(c.ttlLimit())
 	s.maxTTL = c.maxTTL
 	s, err := s.with(options, false)
 	switch {

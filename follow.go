@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
 )
@@ -43,6 +44,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		if previous != nil {
 			last = readUntilSettled(ctx, func() core.Location { return previous.Refresh(ctx) })
 			if p, at, end := previous.successor(ctx, to, last); p != nil {
+				p.joint.ttlCap = previous.missedLimit(last)
 				previous.Close()
 				previous.MoveTo(ctx, end, uint64(previous.route.Load().joint.fingerprint))
 				if from.follow(ctx, p, at, from.moves.Load()) {
@@ -69,6 +71,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		if !previous.mayEnd(last) && !previous.isCorrectedBy(p) {
 			return nil, changeInProgressError(last)
 		}
+		p.joint.ttlCap = previous.missedLimit(last)
 		at := p.read(ctx)
 		if from.follow(ctx, p, at, moves) {
 			return p.lockerAt(ctx, at)
@@ -178,20 +181,27 @@ func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Lo
 		if found.Status != core.StatusServed || found.Position == core.PositionOld {
 			continue
 		}
-		// If the two sides differ only in MaxTTL, the legacy fingerprint of one change can equal the
-		// fingerprint of the other. The other is more likely, but only the shorter TTL is safe for both.
-		other := next
-		if next == nil || next.joint.legacy && !p.joint.legacy {
+		if next == nil || next.joint.legacy && !p.joint.legacy { // if both sides match, an earlier release is less likely; see missedLimit
 			next, at, end = p, found, side.Position
-		} else {
-			other = p
-		}
-		if fingerprint := next.joint.fingerprint(); other != nil && other.joint.fingerprint() == fingerprint {
-			next.joint.ttlBound = min(next.joint.ttlBound, other.joint.ttlBound)
-			next.joint = next.joint.withJoint(uint64(fingerprint))
 		}
 	}
 	return next, at, end
+}
+
+// missedLimit returns the longest TTL that is safe during the change that follows c, or 0 if there is
+// no such limit. c may be nil, and last is its latest reading.
+//
+// If c changes only MaxTTL and the Locker has missed its outcome, the next change may start from either
+// value. The joint fingerprint of an earlier release does not show which.
+func (c *followedChange) missedLimit(last core.Location) time.Duration {
+	if c == nil || last.Status == core.StatusServed {
+		return 0
+	}
+	r := c.route.Load()
+	if r.old.set.shape.Describe() != r.new.set.shape.Describe() {
+		return r.joint.ttlCap
+	}
+	return r.joint.ttlLimit()
 }
 
 // continuesAs reports whether c, which may be nil, is the change p and need not be replaced. last is

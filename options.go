@@ -396,8 +396,8 @@ func (s settings) checkTTL(ttl time.Duration, c *backendConfig) error {
 	switch {
 	case ttl <= 0:
 		return fmt.Errorf("%w: TTL %v must be positive", ErrInvalidTTL, ttl)
-	case c.ttlBound > 0 && ttl > c.ttlBound && ttl <= c.maxTTL:
-		return fmt.Errorf("%w: TTL %v exceeds %v, the shorter MaxTTL of the two sets", ErrInvalidTTL, ttl, c.ttlBound)
+	case ttl > c.ttlLimit() && ttl <= c.maxTTL:
+		return fmt.Errorf("%w: TTL %v exceeds %v, the shorter MaxTTL of the two sets", ErrInvalidTTL, ttl, c.ttlLimit())
 	case ttl > c.maxTTL && s.noRenew:
 		return fmt.Errorf("%w: TTL %v exceeds MaxTTL %s; use a shorter TTL and extend the lease more often, or raise MaxTTL, which must be "+
 			"the same on all clients; a restarted store stays in quarantine for that long", ErrInvalidTTL, ttl, display.WithUnitHint(c.maxTTL))

@@ -312,8 +312,12 @@ const raiseRequests = 6
 
 // callLimit returns the timeout for the calls of the current task.
 func (c *SetChange) callLimit() time.Duration {
-	if c.task == taskRaise && c.cfg.Work {
+	switch {
+	case !c.cfg.Work:
+	case c.task == taskRaise:
 		return raiseRequests * c.cfg.CallLimit
+	case c.task == taskSurvey && c.cfg.Until == ChangeOld:
+		return 2 * c.cfg.CallLimit // it also reads the quarantine
 	}
 	return c.cfg.CallLimit
 }

@@ -71,18 +71,14 @@ func (c *SetChange) abandon(now clock.Instant) {
 // mayHideOpening reports whether a quorum may have served the new set although no store shows that.
 // lost holds the empty and the quarantined stores, which include every store that has lost the vote
 // of a valid lease. A store that has recovered looks like any other, so the tokens and values of the
-// new set are protected against one such store. A loss is harmless if the old set has no quorum
-// without that store, because its quarantine outlasts the votes that it lost.
+// new set are protected against one such store, unless the old set has no quorum without it anyway.
 func (c *SetChange) mayHideOpening(lost Set) bool {
-	hides := func(lost Set) bool {
-		return c.cfg.New.Met(c.silent|lost) && c.cfg.Old.Met(c.Responsive()&^(lost&c.cfg.NewStores))
-	}
 	for i := range c.cfg.Old.N() {
-		if hides(Set(0).With(i)) {
+		if c.cfg.New.Met(c.silent.With(i)) && c.cfg.Old.Met(c.Responsive().Without(i)) {
 			return true
 		}
 	}
-	return c.cfg.New.Met(c.silent) || hides(lost)
+	return c.cfg.New.Met(c.silent | lost)
 }
 
 // servedWithOld reports whether some store serves one of the given sets together with the old set,

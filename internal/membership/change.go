@@ -226,14 +226,27 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 	}
 	if send(); r.Verb == core.ReadSets && reply.Err == nil {
 		reply.Answer.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Answer.Sets, begin)
-		if sets := reply.Answer.Sets; t.abandons && sets.Has(r.Set) { // a request for another set would be rejected
-			read := *r
-			read.Verb = core.ReadStep
-			step := t.Transport.Send(ctx, store, &read)
-			if reply.Answer.Step = step.Answer.Step; step.Err != nil {
-				return step
-			}
+		if t.abandons {
+			return t.addQuarantine(ctx, store, *r, reply)
 		}
 	}
+	return reply
+}
+
+// addQuarantine adds a store's quarantine to its response to a survey. It skips a store that serves
+// neither the old nor the joint set, because a request would be rejected or would bind an empty store.
+func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Request, reply driver.Reply) driver.Reply {
+	sets := reply.Answer.Sets
+	if r.Verb = core.ReadStep; !sets.Has(r.Set) {
+		r.Set = t.stores.Sets.From
+	}
+	if !sets.Has(r.Set) {
+		return reply
+	}
+	step := t.Transport.Send(ctx, store, &r)
+	if step.Err != nil {
+		return step
+	}
+	reply.Answer.Step = step.Answer.Step
 	return reply
 }

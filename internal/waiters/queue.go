@@ -60,7 +60,8 @@ type queue struct {
 // place is a queue entry.
 type place struct {
 	Waiter
-	admitted bool // it was admitted and has not been rejected since
+	admitted bool         // it was admitted and has not been rejected since
+	outcome  core.Failure // of its own latest attempt
 }
 
 func (q *queue) indexOf(w Waiter) int {
@@ -148,7 +149,7 @@ func (r *Registry) Enqueue(w Waiter) (ask bool) {
 	defer r.mu.Unlock()
 	q := r.entry(w.Key()).open(w.Pace())
 	ask = len(q.waiters) == 0 || w.Shared() && !q.refused || w.FailOnOutage() && q.outcome == core.FailureNoQuorum
-	q.waiters = append(q.waiters, place{w, ask})
+	q.waiters = append(q.waiters, place{Waiter: w, admitted: ask})
 	return ask
 }
 
@@ -160,11 +161,15 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	q := k.find(w.Pace())
 	i := q.indexOf(w)
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	if won {
+	var next []Waiter
+	switch {
+	case won:
 		q.outcome = core.FailureHeld
 		q.refused = q.refused && !w.Shared()
+	case i == 0 && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome:
+		q.outcome = q.waiters[0].outcome // the new head reports again only if its reason changes
+		next = q.impatient()
 	}
-	var next []Waiter
 	for j := range q.waiters {
 		o := &q.waiters[j]
 		if !o.admitted && (j == 0 && i == 0 || won && w.Shared() && o.Shared()) {
@@ -199,18 +204,28 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 	defer r.mu.Unlock()
 	q := r.entry(w.Key()).find(w.Pace())
 	i := q.indexOf(w)
-	q.refused, q.waiters[i].admitted, first = true, false, i == 0
+	q.waiters[i].admitted, q.waiters[i].outcome = false, why
+	q.refused, first = true, i == 0
 	if first || q.outcome == core.FailureNone { // only the head reports when the reason changes
 		q.outcome, q.holder = why, by
 	}
-	if first && why == core.FailureNoQuorum {
-		for _, o := range q.waiters[1:] {
-			if o.FailOnOutage() {
-				impatient = append(impatient, o.Waiter)
-			}
-		}
+	if first {
+		impatient = q.impatient()
 	}
 	return first, impatient
+}
+
+// impatient returns the FailOnOutage waiters behind the head if there is an outage.
+func (q *queue) impatient() (all []Waiter) {
+	if q.outcome != core.FailureNoQuorum {
+		return nil
+	}
+	for _, o := range q.waiters[1:] {
+		if o.FailOnOutage() {
+			all = append(all, o.Waiter)
+		}
+	}
+	return all
 }
 
 // LastOutcome returns why the latest attempt of the head of w's queue failed, and the holder at that time.
