@@ -1,0 +1,49 @@
+package redisstore_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/calllimit"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/redisstore"
+)
+
+// go-redis reloads the slot map from one node at a time, and only the read timeout ends its wait for
+// a frozen node.
+func TestLongCallLimitDoesNotDelayClusterFailover(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.RedisCluster(t, 1, 1)
+	set, err := quorum.Open(calllimit.With(t.Context(), time.Minute), []string{"redis+cluster://" + nodes[0].Addr}, redisstore.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+	s := set.Members()[0].(*redisstore.Store)
+	inspect := func(limit time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		r := request("k", owner())
+		r.Limit = limit
+		_, err := s.Inspect(ctx, r)
+		return err
+	}
+	if err := inspect(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	nodes[0].Stall()
+	defer nodes[0].Resume()
+	for range 10 { // each timeout starts a reload at a random node
+		_ = inspect(300 * time.Millisecond)
+	}
+	if err := client(t, nodes[1].Addr).Do(t.Context(), "cluster", "failover", "takeover").Err(); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(45 * time.Second); inspect(2*time.Second) != nil; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the store still uses the frozen primary")
+		}
+	}
+}
