@@ -13,10 +13,6 @@ func unsupportedClient(client redis.UniversalClient) string {
 	switch c := client.(type) {
 	case *redis.Ring:
 		return "a *redis.Ring shards keys across independent servers; create a separate store for each server with redis.NewClient"
-	case *redis.AutoPipeliner:
-		// It also hides which kind of client it wraps, and that client's options.
-		return "a *redis.AutoPipeliner queues commands, so the store cannot bound its requests; " +
-			"pass the underlying client, because the store pipelines its requests itself"
 	case *redis.ClusterClient:
 		if usesSentinel(c) {
 			return "a client from redis.NewFailoverClusterClient presents a Sentinel deployment as a Cluster; " +

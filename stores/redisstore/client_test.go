@@ -16,16 +16,11 @@ import (
 
 func TestNewRejectsUnsupportedClients(t *testing.T) {
 	addrs := []string{testserver.Closed(t)}
-	pipeliner, err := client(t, addrs[0]).AutoPipeline()
-	if err != nil {
-		t.Fatal(err)
-	}
 	for name, test := range map[string]struct {
 		client      redis.UniversalClient
 		alternative string
 	}{
-		"Ring":          {redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": addrs[0]}}), "redis.NewClient"},
-		"AutoPipeliner": {pipeliner, "the underlying client"},
+		"Ring": {redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": addrs[0]}}), "redis.NewClient"},
 		"FailoverClusterClient": {
 			redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: "main", SentinelAddrs: addrs}), "redis.NewFailoverClient",
 		},

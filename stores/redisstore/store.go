@@ -71,7 +71,7 @@ var (
 // New does no I/O.
 //
 // The client may come from [redis.NewClient], [redis.NewFailoverClient] or [redis.NewClusterClient].
-// New rejects a [redis.Ring], a [redis.AutoPipeliner] and a client from
+// New rejects a [redis.Ring] and a client from
 // [redis.NewFailoverClusterClient] with an error that matches [quorum.ErrUnsupported] and names the
 // alternative. [redis.NewUniversalClient] returns the last kind if MasterName is combined with
 // RouteByLatency, RouteRandomly or IsClusterMode.
