@@ -38,12 +38,16 @@ func processTable() []process {
 		}
 		// The program name is parenthesized and may itself contain parentheses.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) < 3 {
+		if len(fields) < 18 {
 			continue
 		}
 		parent, _ := strconv.Atoi(string(fields[1]))
 		group, _ := strconv.Atoi(string(fields[2]))
-		all = append(all, process{pid: pid, parent: parent, group: group, state: fields[0][0]})
+		state := fields[0][0]
+		if threads, _ := strconv.Atoi(string(fields[17])); state == 'Z' && threads > 1 {
+			state = 'R' // only the main thread has exited
+		}
+		all = append(all, process{pid: pid, parent: parent, group: group, state: state})
 	}
 	return all
 }
