@@ -20,36 +20,49 @@ func adoptOrphans() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// processTable reads all processes from /proc.
-func processTable() []process {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	var all []process
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
+// maxListings bounds the work of processTable on a machine where processes exit all the time.
+const maxListings = 100
+
+// processTable reads all processes from /proc. A process that exits meanwhile may have forked a
+// child that the listing lacks, so /proc is then listed again.
+func processTable() (all []process) {
+	seen := map[int]bool{}
+	for range maxListings {
+		entries, _ := os.ReadDir("/proc")
+		complete := true
+		for _, e := range entries {
+			pid, err := strconv.Atoi(e.Name())
+			if err != nil || seen[pid] {
+				continue
+			}
+			seen[pid] = true
+			p, exists := readProcess(pid)
+			if exists {
+				all = append(all, p)
+			}
+			complete = complete && exists && p.state != 'Z'
 		}
-		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat")
-		if err != nil {
-			continue // the process has exited
+		if complete {
+			break
 		}
-		// The program name is parenthesized and may itself contain parentheses.
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) < 18 {
-			continue
-		}
-		parent, _ := strconv.Atoi(string(fields[1]))
-		group, _ := strconv.Atoi(string(fields[2]))
-		state := fields[0][0]
-		if threads, _ := strconv.Atoi(string(fields[17])); state == 'Z' && threads > 1 {
-			state = 'R' // only the main thread has exited
-		}
-		all = append(all, process{pid: pid, parent: parent, group: group, state: state})
 	}
 	return all
+}
+
+func readProcess(pid int) (p process, exists bool) {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	// The program name is parenthesized and may itself contain parentheses.
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) < 18 {
+		return p, false
+	}
+	p.pid, p.state = pid, fields[0][0]
+	p.parent, _ = strconv.Atoi(string(fields[1]))
+	p.group, _ = strconv.Atoi(string(fields[2]))
+	if threads, _ := strconv.Atoi(string(fields[17])); p.state == 'Z' && threads > 1 {
+		p.state = 'R' // only the main thread has exited
+	}
+	return p, true
 }
 
 // replaceFile duplicates the descriptor by onto old.
