@@ -5,6 +5,7 @@ package job
 import (
 	"encoding/gob"
 	"os"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -72,7 +73,7 @@ func ConnectToParent() (*Holder, error) {
 // Signals are forwarded to the parent, because users may take the holder's process ID from the
 // lock's label.
 func (h *Holder) Run(environment []string, s *Supervisor, signals <-chan os.Signal) (code int, lost error) {
-	job := tree{root: h.parent, except: os.Getpid(), group: chooseGroup(h.parent)}
+	job := tree{root: h.parent, except: os.Getpid(), group: chooseGroup(h.parent), subgroups: new(sync.Map)}
 	_, _ = syscall.Setsid() // detach from terminal signals
 	var left survivors = job
 	if job.group == nil {

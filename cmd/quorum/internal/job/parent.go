@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -102,7 +103,9 @@ func (p *Parent) Run(signals <-chan os.Signal) (int, error) {
 }
 
 // job returns the child and its descendants.
-func (p *Parent) job() tree { return tree{root: os.Getpid(), except: p.holder, group: p.group} }
+func (p *Parent) job() tree {
+	return tree{root: os.Getpid(), except: p.holder, group: p.group, subgroups: new(sync.Map)}
+}
 
 // startHolder starts this program as the holder, and returns its messages.
 func (p *Parent) startHolder() (<-chan toParent, error) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 )
 
@@ -21,6 +22,16 @@ type process struct {
 type tree struct {
 	root, except int
 	group        *group // also includes these processes and their descendants; may be nil
+	// subgroups holds the process groups that processes of the tree have been seen to lead. Their
+	// orphans belong to the tree even after the leader has exited. It is used only with group.
+	subgroups *sync.Map
+}
+
+func (t tree) inSubgroup(p process) (found bool) {
+	if t.subgroups != nil {
+		_, found = t.subgroups.Load(p.group)
+	}
+	return found
 }
 
 func (t tree) list() []process { return t.within(processTable()) }
@@ -29,9 +40,12 @@ func (t tree) within(all []process) (found []process) {
 	known := []int{t.root}
 	for i := 0; i < len(known); i++ {
 		for _, p := range all {
-			if (p.parent == known[i] || t.group.contains(p)) && p.pid != t.except && !slices.Contains(known, p.pid) {
+			if (p.parent == known[i] || t.group.contains(p) || t.inSubgroup(p)) && p.pid != t.except && !slices.Contains(known, p.pid) {
 				known = append(known, p.pid)
 				found = append(found, p)
+				if t.group != nil && t.subgroups != nil && p.group == p.pid {
+					t.subgroups.Store(p.group, nil)
+				}
 			}
 		}
 	}
