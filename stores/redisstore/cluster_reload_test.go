@@ -16,6 +16,16 @@ import (
 func TestLongCallLimitDoesNotDelayClusterFailover(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.RedisCluster(t, 1, 1)
+	// A replica is in the slot map only once it has replicated something.
+	for primary, end := client(t, nodes[0].Addr), time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		primary.Incr(t.Context(), "writes")
+		if slots, _ := primary.Do(t.Context(), "cluster", "slots").Slice(); len(slots) == 1 && len(slots[0].([]any)) == 4 {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatal("the replica is not in the slot map")
+		}
+	}
 	set, err := quorum.Open(calllimit.With(t.Context(), time.Minute), []string{"redis+cluster://" + nodes[0].Addr}, redisstore.Opener())
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +53,7 @@ func TestLongCallLimitDoesNotDelayClusterFailover(t *testing.T) {
 	}
 	for end := time.Now().Add(45 * time.Second); inspect(2*time.Second) != nil; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the store still uses the frozen primary")
+			t.Fatalf("the store has not found the new primary: %v", inspect(2*time.Second))
 		}
 	}
 }

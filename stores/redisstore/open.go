@@ -81,7 +81,9 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	for _, key := range []string{"max_retries", "password_file", "cacert", "cert", "key"} {
 		query.Del(key)
 	}
-	if limit := calllimit.From(ctx); limit > time.Second { // the defaults suit calls of up to one second
+	// The defaults suit calls of up to one second. A Cluster keeps them, because only these timeouts end
+	// a reload of the slot map from a node that has stopped responding.
+	if limit := calllimit.From(ctx); limit > time.Second && suffix != clusterSuffix {
 		for _, key := range []string{"dial_timeout", "read_timeout", "write_timeout", "pool_timeout"} {
 			query.Set(key, cmp.Or(query.Get(key), (3*limit).String()))
 		}
