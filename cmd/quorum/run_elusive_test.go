@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/soak"
 )
 
 const exitMainThread = "exit-main-thread"
@@ -83,7 +84,8 @@ func TestLossWaitsForAProcessThatForksAndExits(t *testing.T) {
 	if err := os.WriteFile(hop, []byte(`[ $1 = 0 ] && exec sleep 1000; sh $0 $(($1 - 1)) &`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	script := `trap '' TERM; sh -c 'while [ ! -e ` + hop + `.go ]; do sleep 0.01; done; sh ` + hop + ` 1500' & trap - TERM; trap ': >` + hop + `.go; exit' TERM; echo started; wait`
+	script := fmt.Sprintf(`trap '' TERM; sh -c 'while [ ! -e %[1]s.go ]; do sleep 0.01; done; sh %[1]s %[2]d' &
+		trap ': >%[1]s.go; exit' TERM; echo started; wait`, hop, soak.Pick(200, 1500))
 	r, jobExited := beginWatched(t, set, script, append([]string{"--margin", "5s", "--grace", "4s"}, shortLeases...)...)
 	run(t, set, append([]string{"force", "--yes", "key"}, shortLeases[:2]...)...).expect(0)
 	if r.expect(exit.Lost); !jobExited() {
