@@ -42,6 +42,7 @@ type call struct {
 
 	strayErr  error // of a release or a raise that may have been applied; see repeat.go
 	sawExpiry bool  // in the latest snapshot, the last vote to end had expired
+	wasReader bool  // the vote of that release was shared, so an expiry may be that of another reader
 }
 
 // decision applies the model to the state that was read.

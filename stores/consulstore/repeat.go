@@ -62,12 +62,14 @@ func repeatInterrupted(ctx context.Context, try func() error) error {
 // noteStray records that the transaction of p failed with err and has an unknown outcome.
 func (c *call) noteStray(p *plan, err error) {
 	c.MayHaveEffect = true
-	switch {
+	switch vote := p.before.vote(c.Request.Owner.Hex()); {
 	case !errors.As(err, new(interruptedError)): // the call fails, so its caller knows
 	case c.Verb == request.Acquire:
 		c.strays.add(c.Request)
-	case c.Verb == request.Raise, c.Verb == request.Release && p.before.vote(c.Request.Owner.Hex()) != nil:
+	case c.Verb == request.Raise:
 		c.strayErr = err
+	case c.Verb == request.Release && vote != nil:
+		c.strayErr, c.wasReader = err, vote.Shared
 	}
 }
 
@@ -79,7 +81,7 @@ func (c *call) explainRejection(err error) error {
 	case !ok:
 	case c.strayErr != nil && c.Verb == request.Raise:
 		return c.strayErr
-	case c.strayErr != nil && refused.Outcome == quorum.OutcomeNotHeld && !refused.Forced && !c.sawExpiry:
+	case c.strayErr != nil && refused.Outcome == quorum.OutcomeNotHeld && !refused.Forced && (c.wasReader || !c.sawExpiry):
 		return nil // the vote is gone, and neither a takeover nor an expiry explains that
 	case c.Verb == request.Acquire && c.strays.has(c.Request):
 		refused.Clean = false // makes the owner release

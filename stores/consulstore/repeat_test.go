@@ -50,14 +50,17 @@ func newFailingServer(t *testing.T, node *testserver.ConsulNode, executes bool) 
 			f.match, f.url, f.body = "", r.URL.String(), body
 		}
 		f.mu.Unlock()
-		switch {
-		case !fails:
+		if !fails {
 			return nil, nil
-		case executes:
+		}
+		if executes {
 			f.deliver(t)
-			return nil, io.EOF
-		case meanwhile != nil:
+		}
+		if meanwhile != nil {
 			meanwhile()
+		}
+		if executes {
+			return nil, io.EOF
 		}
 		return &http.Response{StatusCode: http.StatusInternalServerError, Header: http.Header{}, Body: io.NopCloser(strings.NewReader("rpc error making call: EOF"))}, nil
 	})
@@ -69,7 +72,7 @@ func newFailingServer(t *testing.T, node *testserver.ConsulNode, executes bool) 
 	return f
 }
 
-// fail makes the next matching request fail. meanwhile, unless it is nil, runs while it is delayed.
+// fail makes the next matching request fail. meanwhile, unless it is nil, runs before the client notices.
 func (f *failingServer) fail(match string, meanwhile func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -181,6 +184,16 @@ func TestCallIsRepeatedAfterItsServerFails(t *testing.T) {
 		}
 		f.fail(anyWrite, nil)
 		wantOutcome(t, f.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Fresh: true}), quorum.OutcomeUnknown)
+	})
+
+	t.Run("release while another reader expires", func(t *testing.T) {
+		f, r, other := newFailingServer(t, node, true), longRequest("k"), longRequest("k")
+		r.Mode, other.Mode = quorum.ModeShared, quorum.ModeShared
+		mustAcquire(t, f.other, other)
+		mustAcquire(t, f, r)
+		admin := client(t, node.Addr)
+		f.fail(anyWrite, func() { _, _ = admin.Session().Destroy(sessionsOf(t, admin, "k")[0], nil) })
+		mustRelease(t, f, r)
 	})
 
 	for name, lose := range map[string]func(t *testing.T, f *failingServer){

@@ -28,7 +28,7 @@ type call struct {
 	mayHaveEffect bool  // a transaction or a renewal may have been executed
 	joined        bool  // the call has written the owner's queue entry
 	released      *plan // the release, if it has committed and the call continues
-	maybeReleased bool  // a stray copy of the release may have committed
+	maybeReleased *plan // the release, if a stray copy may have committed
 }
 
 // run executes the call and returns its decision.

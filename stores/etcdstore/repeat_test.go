@@ -213,6 +213,15 @@ func TestWriteIsRepeatedAfterItsMemberFails(t *testing.T) {
 		}
 	})
 
+	t.Run("release while another reader expires", func(t *testing.T) {
+		m := newFailingMember(t, node, true)
+		r := patient(quorum.ModeShared)
+		mustAcquire(t, m, r)
+		mustAcquire(t, m.other, patient(quorum.ModeShared))
+		m.fail(func() { _, _ = m.direct.Delete(t.Context(), "quorum/name/k/read/", clientv3.WithPrefix()) })
+		mustRelease(t, m, r)
+	})
+
 	for name, lose := range map[string]func(ctx context.Context, m *failingMember){
 		"deleted": func(ctx context.Context, m *failingMember) { _, _ = m.direct.Delete(ctx, "quorum/name/k/vote") },
 		"forced": func(ctx context.Context, m *failingMember) {

@@ -34,18 +34,25 @@ func (c *call) noteStray(p *plan, l planLeases, reply *clientv3.TxnResponse) {
 	case p.req.Verb == core.Extend:
 		c.leases.distrust(c.id, l.vote)
 	case p.req.Verb == core.Release && p.response.Outcome == core.Granted:
-		c.maybeReleased = true
+		c.maybeReleased = p
 	}
 }
 
 // accountForStrays corrects the response of the call's final decision.
 func (c *call) accountForStrays(p *plan) {
 	switch a := &p.response; {
-	case c.maybeReleased && a.Outcome == core.NotHeld && !a.Forced && p.before.name.Last != core.PreviousExpired:
+	case c.maybeReleased != nil && a.Outcome == core.NotHeld && !a.Forced && !c.maybeReleased.expiredIn(p.before):
 		a.Outcome = core.Granted // the vote is gone, and neither a takeover nor an expiry explains that
 	case a.Clean && c.req.Verb != core.Release && c.leases.hasStray(c.id):
 		a.Clean = false // makes the owner release
 	}
+}
+
+// expiredIn reports whether a later snapshot proves that the vote that p releases has expired. The
+// counter does not say whose vote expired, so only a writer without a successor can know.
+func (p *plan) expiredIn(later *snapshot) bool {
+	vote, _ := p.before.vote(p.req.Owner.ID)
+	return vote != nil && vote.Mode == core.Exclusive && later.name.Last == core.PreviousExpired && later.name.Counter == vote.Token
 }
 
 // wroteRecord reports whether a request that concerns only the record failed its compares because the
