@@ -36,7 +36,7 @@ func (c *call) run(ctx context.Context) (*plan, error) {
 	p, err := c.decideAndCommit(ctx)
 	switch {
 	case c.released != nil:
-		return c.released, nil
+		p = c.released
 	case err != nil:
 		return nil, c.failed(explain(err))
 	}

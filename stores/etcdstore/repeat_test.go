@@ -154,6 +154,13 @@ func TestWriteIsRepeatedAfterItsMemberFails(t *testing.T) {
 			wantOutcome(t, second(m.Acquire(t.Context(), r)), quorum.OutcomeContended)
 			mustRelease(t, m, r)
 		},
+		"release with a tombstone": func(t *testing.T, m *failingMember) {
+			r := patient(quorum.ModeShared)
+			mustAcquire(t, m, r)
+			r.Entomb = true
+			m.fail(nil)
+			mustRelease(t, m, r)
+		},
 		"tombstone": func(t *testing.T, m *failingMember) {
 			r := patient(quorum.ModeExclusive)
 			r.Entomb = true
