@@ -1,0 +1,123 @@
+package etcdstore_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/etcdstore"
+)
+
+// delayedWrites is a store whose writes can be held back, as by a cluster that is changing its leader.
+type delayedWrites struct {
+	*etcdstore.Store
+	direct  *clientv3.Client
+	holding atomic.Bool
+	first   atomic.Pointer[etcdserverpb.TxnRequest]
+}
+
+func newDelayedWrites(t *testing.T, nodes []*testserver.EtcdNode) *delayedWrites {
+	d := &delayedWrites{direct: client(t, nodes...)}
+	d.Store = store(t, clientOf(t, clientv3.Config{
+		Endpoints: endpoints(nodes), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(d.intercept)},
+	}))
+	etcdstore.SetClock(d.Store, new(manualClock).now) // advancing the step would be another write
+	return d
+}
+
+func (d *delayedWrites) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	txn, _ := req.(*etcdserverpb.TxnRequest)
+	writes := func(op *etcdserverpb.RequestOp) bool { return op.GetRequestRange() == nil }
+	if d.holding.Load() && slices.ContainsFunc(txn.GetSuccess(), writes) && !sweeps(txn) {
+		d.first.CompareAndSwap(nil, txn)
+		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
+	}
+	return invoke(ctx, method, req, reply, cc, opts...)
+}
+
+// deliver executes the first write that was held back, and reports whether it committed.
+func (d *delayedWrites) deliver(t *testing.T) bool {
+	t.Helper()
+	reply, err := etcdserverpb.NewKVClient(d.direct.ActiveConnection()).Txn(t.Context(), d.first.Load())
+	must(t, err)
+	return reply.Succeeded
+}
+
+// An extension to a longer TTL moves the vote to a new lease. If its outcome is unknown, later renewals
+// keep only the old lease alive, so the vote would end early if it moved after them.
+func TestDelayedExtensionDoesNotShortenVote(t *testing.T) {
+	for _, mode := range []quorum.Mode{quorum.ModeExclusive, quorum.ModeShared} {
+		t.Run(mode.String(), func(t *testing.T) {
+			d := newDelayedWrites(t, []*testserver.EtcdNode{testserver.Etcd(t)})
+			declareNew(t, d.Store)
+			r := patient(mode)
+			r.TTL = maxTTL - time.Second
+			r.Floor = mustAcquire(t, d, r).Token
+			longer := r
+			longer.TTL = maxTTL
+			d.holding.Store(true)
+			wantOutcome(t, second(d.Extend(t.Context(), longer)), quorum.OutcomeUnknown)
+			d.holding.Store(false)
+			mustExtend(t, d, r)
+			if d.deliver(t) {
+				t.Error("the vote has moved to a lease that its last renewal did not extend")
+			}
+		})
+	}
+}
+
+// This shows the consequence through the public API. It takes about 15 s.
+func TestDelayedExtensionAdmitsNoSecondHolder(t *testing.T) {
+	const ttl = 10 * time.Second
+	nodes := cluster(t)
+	d := newDelayedWrites(t, nodes)
+	other := store(t, d.direct)
+	etcdstore.SetClock(other, new(manualClock).now)
+	open := func(s quorum.Store) *quorum.Locker {
+		l, err := quorum.New(s, quorum.TTL(ttl), quorum.MaxTTL(maxTTL), quorum.NoRenew(), quorum.CallLimit(2*time.Second))
+		must(t, err)
+		t.Cleanup(func() { _ = l.Close(context.Background()) })
+		return l
+	}
+	holder, contender := open(d.Store), open(other)
+	must(t, holder.Init(t.Context()))
+	lease, err := holder.Acquire(t.Context(), "k")
+	must(t, err)
+
+	d.holding.Store(true)
+	if err := lease.Extend(t.Context(), ttl+time.Second); !errors.Is(err, quorum.ErrNoQuorum) {
+		t.Fatalf("Extend = %v, want ErrNoQuorum", err)
+	}
+	d.holding.Store(false)
+	time.Sleep(lease.Remaining() / 2)
+	must(t, lease.Extend(t.Context(), ttl))
+	d.deliver(t)
+
+	for ; lease.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		if next, err := contender.TryAcquire(t.Context(), "k"); err == nil && lease.Err() == nil {
+			t.Fatalf("token %d was granted while the lease with token %d is valid for another %v", next.Token(), lease.Token(), lease.Remaining())
+		}
+	}
+}
+
+func TestAppliedRaiseIsNotReportedAsRejected(t *testing.T) {
+	m := newFailingMember(t, testserver.Etcd(t), true)
+	r := patient(quorum.ModeExclusive)
+	must(t, m.Raise(t.Context(), r, quorum.Raise{Forgotten: true}))
+	step, err := m.ReadStep(t.Context(), r)
+	must(t, err)
+	m.fail(func() { // changes the record between the two copies
+		_ = m.other.Serve(t.Context(), r, []quorum.Fingerprint{r.Set}, []quorum.Fingerprint{r.Set, r.Set + 1})
+	})
+	wantOutcome(t, m.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Fresh: true}), quorum.OutcomeUnknown)
+}
