@@ -69,6 +69,7 @@ func (c *call) decideAndCommit(ctx context.Context) (_ *plan, err error) {
 			snap = nil
 			continue
 		}
+		c.cancelDelayedMove(p)
 		if p.writesNothing() || c.joined && p.joins() {
 			return p, nil
 		}

@@ -50,7 +50,7 @@
 //
 // Acquire takes one round trip if the client can predict the lock's state and reuse the
 // lease of an earlier lock, and two otherwise. Extend and Release normally take one. They
-// take two if another process acquired the vote, as does a Release by a reader or after
+// take two if another process acquired or renewed the vote, as does a Release by a reader or after
 // the front of the queue has changed. A wrong prediction costs a third round trip, as does
 // a waiter that joins while a lock is held after a predicted acquisition.
 //

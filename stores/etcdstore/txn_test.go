@@ -180,7 +180,7 @@ func TestRoundTrips(t *testing.T) {
 	want("extend with a longer TTL", "LeaseGrant LeaseKeepAlive txn")
 	mustExtend(t, other, longer(b))
 	mustExtend(t, s, longer(b))
-	want("extend after another process extended", "LeaseKeepAlive txn")
+	want("extend after another process extended, which rewrote the counter", "LeaseKeepAlive LeaseKeepAlive txn txn")
 	mustRelease(t, other, b)
 	wantOutcome(t, s.Release(t.Context(), b), quorum.OutcomeNotHeld)
 	want("release after another process released", "txn")
