@@ -29,6 +29,7 @@ type call struct {
 	joined        bool  // the call has written the owner's queue entry
 	released      *plan // the release, if it has committed and the call continues
 	maybeReleased *plan // the release, if a stray copy may have committed
+	maybeRaised   bool  // a stray copy of the raise may have committed
 }
 
 // run executes the call and returns its decision.
@@ -39,6 +40,8 @@ func (c *call) run(ctx context.Context) (*plan, error) {
 		p = c.released
 	case err != nil:
 		return nil, c.failed(explain(err))
+	case c.maybeRaised && p.response.Outcome != core.Granted:
+		return nil, errMaybeRaised
 	}
 	c.accountForStrays(p)
 	return p, nil

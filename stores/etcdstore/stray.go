@@ -1,6 +1,7 @@
 package etcdstore
 
 import (
+	"errors"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,6 +24,9 @@ import (
 //   - An acquisition may compare only that the owner's keys are absent, which holds again after the
 //     release. That release therefore writes a tombstone, as it does after an unknown outcome.
 
+// errMaybeRaised replaces the rejection of a raise that its own stray may have caused.
+var errMaybeRaised = errors.New("a member failed during the request, which may have been applied; check the store's status")
+
 // noteStray records that the transaction of p got a response, but also has a stray.
 func (c *call) noteStray(p *plan, l planLeases, reply *clientv3.TxnResponse) {
 	c.mayHaveEffect = true
@@ -35,6 +39,8 @@ func (c *call) noteStray(p *plan, l planLeases, reply *clientv3.TxnResponse) {
 		c.leases.distrust(c.id, l.vote)
 	case p.req.Verb == core.Release && p.response.Outcome == core.Granted:
 		c.maybeReleased = p
+	case p.req.Verb == core.Raise && p.response.Outcome == core.Granted:
+		c.maybeRaised = true
 	}
 }
 
