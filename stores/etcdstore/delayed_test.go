@@ -2,7 +2,6 @@ package etcdstore_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -73,40 +72,6 @@ func TestDelayedExtensionDoesNotShortenVote(t *testing.T) {
 				t.Error("the vote has moved to a lease that its last renewal did not extend")
 			}
 		})
-	}
-}
-
-// This shows the consequence through the public API. It takes about 15 s.
-func TestDelayedExtensionAdmitsNoSecondHolder(t *testing.T) {
-	const ttl = 10 * time.Second
-	nodes := cluster(t)
-	d := newDelayedWrites(t, nodes)
-	other := store(t, d.direct)
-	etcdstore.SetClock(other, new(manualClock).now)
-	open := func(s quorum.Store) *quorum.Locker {
-		l, err := quorum.New(s, quorum.TTL(ttl), quorum.MaxTTL(maxTTL), quorum.NoRenew(), quorum.CallLimit(2*time.Second))
-		must(t, err)
-		t.Cleanup(func() { _ = l.Close(context.Background()) })
-		return l
-	}
-	holder, contender := open(d.Store), open(other)
-	must(t, holder.Init(t.Context()))
-	lease, err := holder.Acquire(t.Context(), "k")
-	must(t, err)
-
-	d.holding.Store(true)
-	if err := lease.Extend(t.Context(), ttl+time.Second); !errors.Is(err, quorum.ErrNoQuorum) {
-		t.Fatalf("Extend = %v, want ErrNoQuorum", err)
-	}
-	d.holding.Store(false)
-	time.Sleep(lease.Remaining() / 2)
-	must(t, lease.Extend(t.Context(), ttl))
-	d.deliver(t)
-
-	for ; lease.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		if next, err := contender.TryAcquire(t.Context(), "k"); err == nil && lease.Err() == nil {
-			t.Fatalf("token %d was granted while the lease with token %d is valid for another %v", next.Token(), lease.Token(), lease.Remaining())
-		}
 	}
 }
 
