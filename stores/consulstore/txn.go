@@ -137,6 +137,9 @@ func (s *Store) execute(ctx context.Context, txns ...*txn) error {
 func (s *Store) send(ctx context.Context, kind txnKind, ops api.TxnOps) (applied bool, response *api.TxnResponse, err error) {
 	if kind == readTxn { // a raw request cannot ask for a consistent read
 		applied, response, _, err = s.client.Txn().Txn(ops, s.query(ctx))
+		if err == nil && applied && len(response.Results) == 0 {
+			err = s.checkReadable(ctx)
+		}
 		return applied, response, err
 	}
 	response = new(api.TxnResponse)
@@ -145,6 +148,21 @@ func (s *Store) send(ctx context.Context, kind txnKind, ops api.TxnOps) (applied
 		return false, response, json.Unmarshal([]byte(status.Body), response)
 	}
 	return err == nil, response, err
+}
+
+// checkReadable fails if the ACL token may not read the record. A read omits such keys without an error,
+// which would look like data loss, whereas a comparison is denied.
+func (s *Store) checkReadable(ctx context.Context) error {
+	_, response, _, err := s.client.Txn().Txn(api.TxnOps{s.checkIndex(recordKey, 1)}, s.query(ctx))
+	if err != nil {
+		return err
+	}
+	for _, e := range response.Errors {
+		if err := errors.New(e.What); denied(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // merged is one Consul transaction.
