@@ -158,6 +158,8 @@ type pendingAcquire struct {
 	hasSlot   bool  // in Locker.acquireLimit
 	undecided bool  // Wait elapsed before any attempt had a result
 
+	idle bool // it is parked outside the stores' queues, so the reason of its last attempt becomes stale
+
 	mayRepeat bool // retryRecovered and retryAllStores are allowed
 	retry     retry
 	place     core.Place // in the stores' queues, for the next lease
@@ -283,8 +285,12 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 	if l.settings.queues() {
 		label, left := l.holder(now)
 		first, impatient := l.backend().waiters.Refused((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
-		if !first && !l.settings.failOnOutage {
+		parks := !first && !l.settings.failOnOutage
+		if parks {
 			l.machine.Park(now)
+		}
+		if l.pending.idle = parks && l.machine.Place() == (core.Place{}); l.pending.idle {
+			l.backend().waiters.ClearOutcome((*leaseWaiter)(l))
 		}
 		for _, o := range impatient {
 			l.afterUnlock(func() { o.Admit(0) })
@@ -444,7 +450,8 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 // failureReason returns why an acquisition's attempts failed. A waiter that made no attempt, or
 // none since it was parked, uses the outcome of the local waiter ahead of it.
 func (l *Lease) failureReason(n core.Notice) core.Failure {
-	if n.Failure == core.FailureNone || n.Failure == core.FailureHeld && n.End != core.EndDecided && l.settings.queues() {
+	stale := n.Failure == core.FailureHeld || n.Failure == core.FailureNoQuorum && l.pending != nil && l.pending.idle
+	if n.Failure == core.FailureNone || stale && n.End != core.EndDecided && l.settings.queues() {
 		if why, _ := l.backend().waiters.LastOutcome((*leaseWaiter)(l)); why == core.FailureHeld || why == core.FailureNoQuorum {
 			return why
 		}

@@ -96,7 +96,7 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 
 func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Lease, owner Owner, s *settings, pending *pendingAcquire) (*Lease, error) {
 	b, known := l.backendToResume(current, Fingerprint(h.Set))
-	if b.fingerprint != Fingerprint(h.Set) {
+	if b.fingerprint != Fingerprint(h.Set) || b.ttlCap > 0 {
 		s = s.limitTTL(b.ttlLimit())
 	}
 	if err := b.checkResume(ctx, h, s, known); err != nil {

@@ -215,6 +215,15 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 	return first, impatient
 }
 
+// ClearOutcome discards the outcome of the queued waiter w, which has stopped querying the stores.
+// It would be stale by the time that w becomes the head.
+func (r *Registry) ClearOutcome(w Waiter) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q := r.entry(w.Key()).find(w.Pace())
+	q.waiters[q.indexOf(w)].outcome = core.FailureNone
+}
+
 // impatient returns the FailOnOutage waiters behind the head if there is an outage.
 func (q *queue) impatient() (all []Waiter) {
 	if q.outcome != core.FailureNoQuorum {
