@@ -74,7 +74,7 @@ func (c *SetChange) abandon(now clock.Instant) {
 // new set are protected against one such store, unless the old set has no quorum without it anyway.
 func (c *SetChange) mayHideOpening(lost Set) bool {
 	for i := range c.cfg.Old.N() {
-		if c.cfg.New.Met(c.silent.With(i)) && c.cfg.Old.Met(c.Responsive().Without(i)) {
+		if c.cfg.New.Met(c.silent.With(i)|lost) && c.cfg.Old.Met(c.Responsive().Without(i)) {
 			return true
 		}
 	}
