@@ -157,8 +157,7 @@ type pendingAcquire struct {
 	ended     error // the error of the context that ended the wait
 	hasSlot   bool  // in Locker.acquireLimit
 	undecided bool  // Wait elapsed before any attempt had a result
-
-	idle bool // it is parked outside the stores' queues, so the reason of its last attempt becomes stale
+	idle      bool  // it is parked outside the stores' queues, so the reason of its last attempt becomes stale
 
 	mayRepeat bool // retryRecovered and retryAllStores are allowed
 	retry     retry

@@ -127,8 +127,8 @@ var (
 	excuseAmbiguousMaxTTL = permit("MaxTTL of a missed change", "docs/membership.md",
 		"A client that has missed the outcome of a change of MaxTTL keeps the lower value as its limit until the next change is opened or abandoned.")
 	excuseAbandonNeedsAll = permit("abandon without all old stores", "docs/membership.md",
-		"Every old store must therefore respond if the unreachable stores could form a quorum of the new set together with any one other store, "+
-			"or with the empty and quarantined ones.")
+		"Every old store must therefore respond if the unreachable stores could form a quorum of the new set together with "+
+			"the empty and quarantined ones and any one other store.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/membership.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
 	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/membership.md",

@@ -221,7 +221,10 @@ func (op *operation) explainInvalidTTL() *excuse {
 	}
 	abandonedLower := func(c plannedChange) bool { return c.abandon && c.to.stores == c.from.stores && op.ttl > c.to.maxTTL }
 	missed := s.timeline.affected(op.client.process, s.from(0), unavailable) != 0
-	return cmp.Or(excuseTTLLimit.when(op.ttl > s.timeline.lowestMaxTTL(known)),
+	// A client that cannot read the stage uses both of the sets that it was given.
+	bothSets := s.timeline.lackedQuorum(op.client.process, known) &&
+		slices.ContainsFunc(s.deployment.sets(), func(set storeSet) bool { return op.ttl > set.maxTTL })
+	return cmp.Or(excuseTTLLimit.when(bothSets || op.ttl > s.timeline.lowestMaxTTL(known)),
 		excuseAmbiguousMaxTTL.when(missed && s.timeline.changing(known) && slices.ContainsFunc(s.changes, abandonedLower)))
 }
 
