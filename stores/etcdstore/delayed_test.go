@@ -86,3 +86,19 @@ func TestAppliedRaiseIsNotReportedAsRejected(t *testing.T) {
 	})
 	wantOutcome(t, m.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Fresh: true}), quorum.OutcomeUnknown)
 }
+
+func TestDelayedReleaseKeepsTheQueueEntryOfALaterAttempt(t *testing.T) {
+	m := newFailingMember(t, testserver.Etcd(t), false)
+	mustAcquire(t, m.other, patient(quorum.ModeExclusive))
+	r := queued(patient(quorum.ModeExclusive))
+	wantOutcome(t, second(m.Acquire(t.Context(), r)), quorum.OutcomeContended)
+	m.fail(nil)
+	mustRelease(t, m, r)
+	r.Owner.Attempt++
+	wantOutcome(t, second(m.Acquire(t.Context(), r)), quorum.OutcomeContended)
+
+	m.deliver(t)
+	if state, err := m.Inspect(t.Context(), r); err != nil || state.Waiting != 1 {
+		t.Errorf("Inspect reports %d waiters and the error %v, want 1 waiter", state.Waiting, err)
+	}
+}

@@ -57,6 +57,9 @@ func (s *Store) compares(p *plan) []clientv3.Cmp {
 		same(tombLeafOf(id))
 	}
 	if p.onlyOwnEntry() {
+		if !p.joins() { // a delayed copy must not remove the entry of a later attempt
+			same(waitLeafOf(id))
+		}
 		return all
 	}
 	all = append(all, hasValue(lockPrefix+voteLeaf, p.before.entries[voteLeaf].text)) // revisions repeat after a restore
