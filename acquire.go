@@ -288,7 +288,7 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 		if parks {
 			l.machine.Park(now)
 		}
-		if l.pending.idle = parks && l.machine.Place() == (core.Place{}); l.pending.idle {
+		if l.pending.idle = parks && l.machine.Idle(); l.pending.idle {
 			l.backend().waiters.ClearOutcome((*leaseWaiter)(l))
 		}
 		for _, o := range impatient {

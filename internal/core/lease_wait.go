@@ -63,6 +63,10 @@ func (l *Lease) Park(now clock.Instant) {
 	l.settle(now)
 }
 
+// Idle reports whether the lease is parked and sends no requests. A parked lease still polls the
+// stores' queues, even if it has no ticket.
+func (l *Lease) Idle() bool { return l.stage == StageWaiting && l.retryAt == Never && !l.inQueue() }
+
 // StartParked starts a parked wait, unless the lease has been admitted already.
 func (l *Lease) StartParked(now clock.Instant) {
 	if l.stage == StageWaiting && !l.started {
