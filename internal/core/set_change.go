@@ -109,7 +109,7 @@ type SetChange struct {
 	stages    [MaxMembers]ChangeStage // the stages that those responses imply
 	silent    Set                     // stores that did not respond to the survey or that serve a foreign set
 	retired   Set                     // see Member
-	wiped     Set                     // stores that may have lost data within the last MaxTTL; only an abandon reads this
+	wiped     Set                     // stores in quarantine, even if its period has elapsed; only an abandon reads this
 	hung      Set                     // stores whose last call timed out; surveys do not wait for them
 	seenEarly Set                     // stores that served only the new set in the last survey, which did not show it open
 	failing   Set                     // stores whose last update failed
@@ -254,7 +254,7 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 			if a.Retired {
 				c.retired = c.retired.With(store)
 			}
-			if a.Step.Quarantine != "" && !a.Step.Over {
+			if a.Step.Quarantine != "" {
 				c.wiped = c.wiped.With(store)
 			}
 		case taskMove:
