@@ -51,7 +51,7 @@ type key struct {
 type queue struct {
 	pace    Pace
 	waiters []place // in FIFO order; usually only the first queries the stores, see Enqueue
-	refused bool    // some waiter in the queue was rejected
+	refused bool    // some waiter in the queue was rejected, or a writer has acquired the lock
 	outcome core.Failure
 	holder  Holder // the lock's holder at the last rejection
 	next    *queue
@@ -162,12 +162,12 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	i := q.indexOf(w)
 	q.waiters = slices.Delete(q.waiters, i, i+1)
 	var next []Waiter
-	switch {
-	case won:
+	if won {
 		q.outcome = core.FailureHeld
-		q.refused = q.refused && !w.Shared()
-	case i == 0 && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome:
-		q.outcome = q.waiters[0].outcome // the new head reports again only if its reason changes
+		q.refused = !w.Shared() // the next waiter is not in the stores' queues yet, so a reader would overtake it
+	}
+	if (won || i == 0) && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome {
+		q.outcome = q.waiters[0].outcome // the head reports again only if its reason changes
 		next = q.impatient()
 	}
 	for j := range q.waiters {
