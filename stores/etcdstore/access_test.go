@@ -20,7 +20,9 @@ import (
 // The members require client certificates.
 func TestConformanceOverTLS(t *testing.T) {
 	c := testserver.NewCertificates(t)
-	nodes := cluster(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
+	// This is the longest election timeout with a minimum TTL of 2 s, which the suite allows for a TTL of 1 s.
+	timeouts := testserver.EtcdFlags("--heartbeat-interval=100", "--election-timeout=1300")
+	nodes := testserver.EtcdCluster(t, 3, timeouts, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
 	hosts := hostList(nodes)
 	files := func(ca string, client testserver.KeyPair) string {
 		return "?name=a&prefix=dsn&cacert=" + ca + "&cert=" + client.Cert + "&key=" + client.Key
