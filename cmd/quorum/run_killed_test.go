@@ -32,9 +32,14 @@ func TestKilledRunKillsDescendantsWithoutItsEnvironment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			set, file := stores(t), filepath.Join(t.TempDir(), "pids")
-			script := "sleep 1000 & echo $! >>" + file + "; (setsid sh -c 'echo $$ >>" + file + "; exec sleep 1000' &); wait"
+			script := "echo $PPID >>" + file + "; sleep 1000 & echo $! >>" + file + "; (setsid sh -c 'echo $$ >>" + file + "; exec sleep 1000' &); wait"
 			r := begin(t, set, "run", "--ttl", shortTTL.String(), "key", "--", "env", "-i", "/bin/sh", "-c", script)
-			descendants := pids(t, file, 2)
+			all := pids(t, file, 3)
+			parent, descendants := all[0], all[1:]
+			eventually(t, time.Minute, "the command's parent to leave the process group", func() bool {
+				group, _ := syscall.Getpgid(parent)
+				return group != r.Process.Pid
+			})
 			if err := syscall.Kill(sign*r.Process.Pid, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
@@ -57,4 +62,16 @@ func TestKillingTheCommandsParentKillsItsDescendants(t *testing.T) {
 	}
 	r.expect(137)
 	eventually(t, time.Minute, "the command and its descendants to exit", func() bool { return !slices.ContainsFunc(command, alive) })
+}
+
+// If a process group is killed, the command's exit can be noticed before that of quorum run.
+func TestKillingTheCommandKillsItsDescendantsBeforeTheRelease(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "pids")
+	r := begin(t, stores(t), "run", "key", "--", "sh", "-c", "sleep 1000 >/dev/null 2>&1 & echo $! >"+file+"; kill -9 $$")
+	descendant := pids(t, file, 1)[0]
+	if r.expect(137); alive(descendant) {
+		_ = syscall.Kill(descendant, syscall.SIGKILL)
+		t.Error("a descendant is still running after the lock was released")
+	}
 }

@@ -90,6 +90,10 @@ func (p *Parent) Run(signals <-chan os.Signal) (int, error) {
 				p.holder, code = 0, exitCode(e.status)
 			case p.command:
 				p.command = 0
+				if e.status.Signaled() && e.status.Signal() == syscall.SIGKILL {
+					// The signal may have been sent to the relay's process group, and the relay may not have died yet.
+					_ = awaitExit(p.job(), 0) // it fails only for processes that this user cannot kill
+				}
 				p.reportExit(exitCode(e.status))
 			}
 		}
