@@ -3,6 +3,7 @@ package trial
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ type Run struct {
 	ends   map[string]int // how often each outcome was seen
 }
 
-// Play makes n random requests and compares the responses, the holders and the record. Set
+// Play makes at least n random requests and compares the responses, the holders and the record. Set
 // QUORUM_SEED to reproduce a run.
 func (r *Run) Play(t *testing.T, seed uint64, n int) {
 	r.t, r.seed, r.ends = t, seed, map[string]int{}
@@ -56,15 +57,14 @@ func (r *Run) Play(t *testing.T, seed uint64, n int) {
 	if err := r.Client.Eval(t.Context(), "return 1", nil).Err(); err != nil {
 		t.Fatal(err)
 	}
-	for range n {
+	missing := []string{"granted", "contended", "not held", "quarantined", "mismatch", "undelivered", "ready"}
+	for i := 0; i < n || len(missing) > 0 && i < 20*n; i++ { // some seeds need longer to reach the rare outcomes
 		r.one()
 		r.compareRecord()
+		missing = slices.DeleteFunc(missing, func(outcome string) bool { return r.ends[outcome] > 0 })
 	}
-	wanted := []string{"granted", "contended", "not held", "quarantined", "mismatch", "undelivered", "ready"}
-	for _, outcome := range wanted {
-		if r.ends[outcome] == 0 {
-			t.Errorf("the outcome %s never occurred: %v", outcome, r.ends)
-		}
+	if len(missing) > 0 {
+		t.Errorf("the outcomes %q never occurred", missing)
 	}
 	t.Logf("outcomes: %v", r.ends)
 }
