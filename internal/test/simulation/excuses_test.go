@@ -78,10 +78,10 @@ var (
 	excuseYoungLease = permit("young lease", "docs/design.md",
 		"After holding the lock for 200 ms, the client also requests the votes of the remaining stores, so that the lease can survive a store failure.")
 	excuseYoungNestedLease = permit("young lease on a nested set", "docs/design.md",
-		"If a member is itself a set, its remaining stores receive their votes only at the first renewal.")
+		"The remaining stores of an inner set are asked for their votes only at the first renewal, not after 200 ms.")
 	excuseOccupiedStore = permit("occupied store", "docs/design.md",
-		"A store that rejected the acquisition is asked again at each renewal, but a competing attempt can occupy it at that moment, "+
-			"and until the lease has that vote it tolerates one store failure fewer.")
+		"The holder asks for the missing vote at each renewal, but can find the store occupied by another competitor each time. "+
+			"Until the lease has that vote, it tolerates one fewer store failure.")
 	excuseDemotion = permit("unconfirmed demotion", "lease.go",
 		"the lease ends with a LostError if too few stores confirm the demotion")
 	excuseTooFewVotes = permit("too few votes", "docs/errors.md",
@@ -105,30 +105,33 @@ var (
 	excuseStoreMissedChange = permit("store missed a change", "docs/membership.md",
 		"A store that has missed a stage counts as unavailable until it is up to date.")
 	excuseStageLost = permit("lost stage", "docs/membership.md",
-		"If the stores that keep their data and are up to date are too few to form a quorum during a change, the stage may be lost. "+
+		"If data loss during a change leaves less than a quorum of stores that have recorded the current stage, the stage may be lost. "+
 			"Until you run the command again, clients can then lose their leases, and their calls can wait or fail with ErrMismatch or ErrNoQuorum.")
 	excuseBetweenStages = permit("recovery between two stages", "docs/membership.md",
-		"While a store is recovering from data loss, operations can fail with ErrNoQuorum in the moment when only some of the other stores have entered a stage.")
+		"If one store is recovering from data loss while the others are briefly at different stages, "+
+			"too few stores may agree to form a quorum, and operations can fail with ErrNoQuorum.")
 	excuseInterruptedRaise = permit("interrupted raise", "docs/membership.md",
-		"If the command is paused or loses its connection while it raises a store's fencing tokens, "+
-			"that store does not serve lock values until they have been restored, although it has lost no data.")
+		"If the command is paused or loses its connection while it raises a store's counters, "+
+			"that store behaves as if it had lost its lock values.")
 	excuseStageUnrecoverable = permit("unrecoverable stage", "docs/membership.md",
-		"The command cannot restore the stage if the old servers are gone, or if an outdated client has used the empty stores first.")
+		"Running the command again cannot restore a lost stage if the old servers are gone, "+
+			"or if a client that still uses the old set has reached the emptied stores first.")
 	excuseDelayedStage = permit("delayed request of an earlier change", "docs/membership.md",
-		"A delayed request can make a change that you have abandoned or reversed appear to be in progress; abandon that change.")
+		"A delayed request from a change that you have already abandoned or reversed makes that change appear to be in progress.")
 	excuseRemovedStore = permit("votes in a removed store", "docs/membership.md",
-		"If you add such a store again within one TTL, those votes can block the key until they expire, and keep a later lease from moving.")
+		"If you add a removed store again within one TTL, its leftover votes can block new acquisitions of their keys, "+
+			"and can keep the current holders of those keys from moving their leases.")
 	excuseCheckInChange = permit("Check between two stages", "operator.go",
 		"ErrMismatch if a store is configured for different members, strategy or MaxTTL")
 	excuseResumeAfterMove = permit("Resume after joined", "docs/membership.md",
-		"A lease that was marshaled before it had moved can be resumed only until the change reaches joined.")
+		"If a lease still uses the old set when you marshal it, you must resume it before the change reaches joined.")
 	excuseAbandonTooLate = permit("late abandonment", "docs/membership.md",
 		"You can abandon a change until it begins to enter opened.")
 	excuseAmbiguousMaxTTL = permit("MaxTTL of a missed change", "docs/membership.md",
-		"A client that has missed the outcome of a change of MaxTTL keeps the lower value as its limit until the next change is opened or abandoned.")
+		"To be safe, such a client limits its TTLs to the lower of the two values until the next change reaches opened or is abandoned.")
 	excuseAbandonNeedsAll = permit("abandon without all old stores", "docs/membership.md",
-		"Every old store must therefore respond if the unreachable stores could form a quorum of the new set together with "+
-			"the empty and quarantined ones and any one other store.")
+		"If the unreachable, empty and quarantined stores plus one more could form a quorum of the new set, "+
+			"the command needs a response from every old store.")
 	excuseChangeRepeated = permit("command must be repeated", "docs/membership.md",
 		"If a command is interrupted, or a store loses its data during the change, run the command again with the same two sets.")
 	excuseChangeNeedsQuorum = permit("command without a quorum", "docs/membership.md",
