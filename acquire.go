@@ -497,6 +497,10 @@ func (w *leaseWaiter) Admit(delay time.Duration) {
 	})
 }
 
+func (w *leaseWaiter) EndOutage() {
+	w.d.Do(func(now clock.Instant) { w.machine.EndOutage(now) })
+}
+
 func (w *leaseWaiter) Notify(store int, k core.Wake) {
 	w.d.Do(func(now clock.Instant) { w.machine.Notify(now, store, k) })
 }

@@ -44,6 +44,9 @@ func tally(members []member, token int64, turnsOnly bool) votes {
 
 // ask decides the attempt's next action: query more stores, confirm the token, succeed or fail.
 func (q *Quorum) ask(now clock.Instant) {
+	if q.turnsOnly {
+		q.askSpares(now)
+	}
 	v := tally(q.members, q.maxToken, q.turnsOnly)
 	// The token never decreases during an attempt, even if the vote that supplied it is lost. A
 	// token that is too high is harmless, but a decreasing one is not.
@@ -81,11 +84,19 @@ func (q *Quorum) ask(now clock.Instant) {
 		}
 	case !q.turnsOnly:
 		q.askMore(now, v.usable)
-	default:
-		for i := range q.members {
-			if q.members[i].lastAttempt == 0 && !q.spare(i) {
-				q.AskOne(now, i) // a store that gave a turn is slow
-			}
+	}
+}
+
+// askSpares adds the stores in which the lease never queued to the attempt, once a store that gave
+// a turn is slow or has failed.
+func (q *Quorum) askSpares(now clock.Instant) {
+	granted := q.membersWhere(func(m *member) bool { return m.vote == granted })
+	if now >= q.deadline() || q.cfg.Rule.Met(granted) {
+		return
+	}
+	for i := range q.members {
+		if q.members[i].lastAttempt == 0 && !q.spare(i) {
+			q.AskOne(now, i)
 		}
 	}
 }

@@ -187,8 +187,11 @@ func (l *Lease) settleQueue(now clock.Instant) {
 		return
 	}
 	l.checkLoneTurn(now)
+	// A long wait extends to the spare stores. Otherwise the lease would not know whether they
+	// work, and could mistake an outage for contention.
+	long := now >= l.q.start.Add(aheadCheck) && slices.ContainsFunc(w.places, func(p queuePlace) bool { return now >= p.pollAt })
 	for i := range w.places {
-		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && !l.q.spare(i) {
+		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && (long || !l.q.spare(i)) {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)
 		}

@@ -135,7 +135,7 @@ func (q *Quorum) Yield(now clock.Instant) {
 	}
 }
 
-// spare reports whether a waiter stays out of store i's queue. It queues only in the quorum that
+// spare reports whether a waiter stays out of store i's queue. It begins only in the quorum that
 // all clients query first, as long as those stores work. Every other quorum overlaps that one, so
 // a free lock always yields at least one turn, after which checkLoneTurn joins the other queues.
 func (q *Quorum) spare(i int) bool {

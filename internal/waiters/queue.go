@@ -19,6 +19,8 @@ type Waiter interface {
 	// Admit allows the waiter to query the stores after a delay, or when it is notified of a
 	// change. It may be called before Enqueue returns.
 	Admit(delay time.Duration)
+	// EndOutage tells a waiter whose last attempt found no quorum that another has acquired the lock.
+	EndOutage()
 	// Notify passes on a store's notification about the key.
 	Notify(store int, w core.Wake)
 }
@@ -161,12 +163,11 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	q := k.find(w.Pace())
 	i := q.indexOf(w)
 	q.waiters = slices.Delete(q.waiters, i, i+1)
-	var next []Waiter
+	var next, outdated []Waiter
 	if won {
-		q.outcome = core.FailureHeld
+		outdated = q.endOutage()
 		q.refused = !w.Shared() // the next waiter is not in the stores' queues yet, so a reader would overtake it
-	}
-	if (won || i == 0) && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome {
+	} else if i == 0 && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome {
 		q.outcome = q.waiters[0].outcome // the head reports again only if its reason changes
 		next = q.impatient()
 	}
@@ -182,6 +183,9 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	}
 	r.drop(w.Key(), k)
 	r.mu.Unlock()
+	for _, o := range outdated {
+		o.EndOutage()
+	}
 	var delay time.Duration
 	if won && !w.Shared() {
 		delay = localWait
@@ -189,6 +193,19 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 	for _, o := range next {
 		o.Admit(delay)
 	}
+}
+
+// endOutage replaces every recorded outage with contention, after a waiter has acquired the lock.
+// It returns the waiters that recorded one.
+func (q *queue) endOutage() (outdated []Waiter) {
+	q.outcome = core.FailureHeld
+	for i := range q.waiters {
+		if p := &q.waiters[i]; p.outcome == core.FailureNoQuorum {
+			p.outcome = core.FailureHeld
+			outdated = append(outdated, p.Waiter)
+		}
+	}
+	return outdated
 }
 
 // localWait is how long a waiter waits for a release by this process before it joins the stores'

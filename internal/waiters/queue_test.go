@@ -26,6 +26,7 @@ func (w *waiter) Shared() bool        { return w.shared }
 func (w *waiter) FailOnOutage() bool  { return w.impatient }
 func (w *waiter) Pace() waiters.Pace  { return waiters.Pace{TTL: w.ttl} }
 func (w *waiter) Admit(time.Duration) { w.admitted = true; w.admissions++ }
+func (w *waiter) EndOutage()          {}
 func (w *waiter) Notify(_ int, k core.Wake) {
 	if k.Kind == core.WakeChanged {
 		w.changes++
