@@ -99,8 +99,8 @@ func (w *cluster) watchEndpoints() {
 	}
 	for addr, users := range users {
 		w.probes.Go(func() { // ends with ctx
-			client := &http.Client{Transport: &http.Transport{}, Timeout: s.callLimit()}
-			defer client.CloseIdleConnections()
+			// A reused connection could still lead to the agent from which the address has moved.
+			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: s.callLimit()}
 			for last := clock.Machine().Now(); ctx.Err() == nil; pause(ctx, s.ttl/50) {
 				failed := false
 				for ; !w.replicated.serves(client, addr) && ctx.Err() == nil; pause(ctx, report.Tick) {
