@@ -58,7 +58,9 @@ func (l *Lease) follow(now clock.Instant) {
 	case l.route == latest:
 	case onRoute:
 		l.route = latest
-		l.machine.Follow(at)
+		if l.machine.Position() != core.PositionBridge { // it has the joint set's backend, but still the old set's rule
+			l.machine.Follow(at)
+		}
 		c.used.Store(true)
 		l.moveAlongRoute(now)
 	case l.route == nil:
