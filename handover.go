@@ -11,8 +11,9 @@ import (
 
 // Marshal ends the lease in this process without notifying the stores, and returns the data that
 // another process needs to continue it with [Locker.Resume]. Until then, the lock stays held for
-// at most its TTL. A later Release of this lease is a no-op. Let calls of [Lease.SetValue] return
-// first, because a write that is still in progress can replace a value that is written after Resume.
+// at most its TTL. A later Release of this lease is a no-op. Let calls of [Lease.Value] and
+// [Lease.SetValue] return first, because a call that is still in progress can replace a value that is
+// written after Resume.
 //
 // The result is a single line of text. Treat it as a secret, because anyone who has it can release
 // the lock. If the stores are local to this process, Marshal returns [ErrUnsupported] and the

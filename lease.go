@@ -35,6 +35,8 @@ type Lease struct {
 	release  *release
 	deferred func() // runs once the driver is unlocked, see afterUnlock
 
+	valueLimit driver.Limiter // nil until the value is accessed; see valueLimiter
+
 	abandoned      core.Set // stores for which a failed release was reported
 	serial         uint32   // serial number of the latest request
 	listIndex      int32    // belongs to Locker.leases
