@@ -183,6 +183,7 @@ func (l *Lease) endForClose() {
 // beginUse keeps Close from releasing the lease until endUse. It fails if the lease has ended,
 // because Close may then have released it already.
 func (l *Lease) beginUse() error {
+	_ = l.Err() // ends a lease that expired during a process pause
 	l.d.Lock()
 	defer l.d.Unlock()
 	if l.cause == nil {
