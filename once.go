@@ -283,9 +283,7 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	})
 	defer unlink()
 	for attempt := 1; ; attempt++ {
-		_, _, err := c.locker.useValue(lease.values, "once", c.key+onceSuffix, lease, func(text string) string {
-			return string(ticks.History(text).Add(c.tick))
-		})
+		err := c.locker.onCurrentSet(lease.values, func(b *backend) error { return b.addTick(lease, c.tick) })
 		if err == nil {
 			return nil
 		}
@@ -307,11 +305,25 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	}
 }
 
-// isRecorded reports whether a quorum has recorded the tick as completed.
+// addTick makes one attempt to record the tick as completed. Even if the record needs every store, it
+// is written to a quorum first, which usually keeps the tick from running again.
+func (b *backend) addTick(lease *Lease, tick string) error {
+	add := func(text string) string { return string(ticks.History(text).Add(tick)) }
+	_, _, err := b.useValue(lease.values, "once", lease.Key()+onceSuffix, lease, add, b.set.shape.IsQuorum)
+	if err == nil && !lease.excludesOthers() {
+		_, _, err = b.useValue(lease.values, "once", lease.Key()+onceSuffix, lease, add, b.everyValueStore)
+	}
+	return err
+}
+
+// isRecorded reports whether enough stores have recorded the tick as completed.
 func (b *backend) isRecorded(lease *Lease, tick string) bool {
-	u := b.newValueOperation(lease.Key()+onceSuffix, nil, nil)
-	u.Register.ReadOn()
-	return u.Run(lease.values) == nil && u.Register.Settled() && ticks.History(u.Register.Value().Text).Has(tick)
+	hasTick := func(enough serverRule) bool {
+		u := b.newValueOperation(lease.Key()+onceSuffix, nil, nil, enough)
+		u.Register.ReadOn()
+		return u.Run(lease.values) == nil && u.Register.Settled() && ticks.History(u.Register.Value().Text).Has(tick)
+	}
+	return hasTick(b.set.shape.IsQuorum) && (lease.excludesOthers() || hasTick(b.everyValueStore))
 }
 
 // Ticks returns the completed ticks in the history of a [Locker.Once] job, most recent first.

@@ -101,6 +101,11 @@ func (l *Lease) Until() clock.Instant {
 	return min(l.q.Until(), l.maxHoldAt, l.heartbeatAt)
 }
 
+// ExcludesOthers reports whether the lease's votes still keep other clients from acquiring the lock.
+func (l *Lease) ExcludesOthers(now clock.Instant) bool {
+	return (l.stage == StageHeld || l.standing && l.reason != LostForced) && now < l.q.Until()
+}
+
 // warnAt returns when NoticeExpiring is due. It ignores the heartbeat deadline.
 func (l *Lease) warnAt() clock.Instant {
 	if l.cfg.Expiring == 0 || l.warned {
