@@ -24,6 +24,9 @@ const (
 	// killLimit bounds the wait for processes that cannot be killed, because they
 	// hang in the kernel or belong to another user.
 	killLimit = 5 * time.Second
+	// minKillRounds is the number of rounds of SIGKILL before killLimit applies. This process
+	// may itself be suspended for longer than that limit.
+	minKillRounds = 100
 )
 
 // ErrUnkillable reports that the child or one of its descendants is still running.
@@ -116,20 +119,18 @@ func (s *Supervisor) stop(command processes, cause error) error {
 
 // awaitExit waits for signaled processes to exit, and kills those that remain after grace.
 func awaitExit(command survivors, grace time.Duration) error {
-	kill := time.After(grace)
-	giveUp := time.After(grace + killLimit)
-	killing, next := false, pollInterval
-	for command.running() {
-		select {
-		case <-time.After(next):
-		case <-kill:
-			killing, next = true, killInterval
-		case <-giveUp:
+	for end := time.Now().Add(grace); time.Now().Before(end); <-time.After(min(pollInterval, time.Until(end))) {
+		if !command.running() {
+			return nil
+		}
+	}
+	giveUp := time.Now().Add(killLimit)
+	for round := 0; command.running(); round++ {
+		if round >= minKillRounds && !time.Now().Before(giveUp) {
 			return ErrUnkillable
 		}
-		if killing {
-			command.signal(syscall.SIGKILL)
-		}
+		command.signal(syscall.SIGKILL)
+		<-time.After(killInterval)
 	}
 	return nil
 }

@@ -144,3 +144,21 @@ func TestUnkillableProcessIsReportedInBoundedTime(t *testing.T) {
 		}
 	})
 }
+
+// stalledCommand suspends its supervisor for longer than killLimit whenever it is polled.
+type stalledCommand struct{ *fakeCommand }
+
+func (c stalledCommand) running() bool {
+	time.Sleep(2 * killLimit)
+	return c.fakeCommand.running()
+}
+
+func TestSuspendedSupervisorStillKillsTheChild(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 20 { // the choice between expired timers would be random
+			if err := awaitExit(stalledCommand{newFakeCommand(syscall.SIGKILL)}, time.Second); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
