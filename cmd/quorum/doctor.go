@@ -295,17 +295,20 @@ const maxClockError = 0.01
 
 // clockRate compares a server's clock with the local one. A rate of 0.01 means that it runs 1%
 // faster. uncertainty bounds the measurement error, since the server may have read its clock at any
-// point between request and response. To minimize that error, clockRate uses the fastest responses
-// in the first and last third of the samples.
+// point between request and response. To minimize that error, clockRate uses the best sample in the
+// first and in the last third: one with a fast response, and whose call did not start late. A late
+// start, which is common on a busy machine, makes the server's clock seem further ahead.
 func clockRate(samples []sample) (rate, uncertainty float64, ok bool) {
 	third := len(samples) / 3
 	if third == 0 || samples[0].server.IsZero() {
 		return 0, 0, false
 	}
-	fastest := func(samples []sample) sample {
-		return slices.MinFunc(samples, func(a, b sample) int { return int(a.took - b.took) })
+	best := func(samples []sample) sample {
+		return slices.MinFunc(samples, func(a, b sample) int {
+			return cmp.Compare(a.server.Sub(b.server)+a.took, a.local.Sub(b.local)+b.took)
+		})
 	}
-	from, to := fastest(samples[:third]), fastest(samples[len(samples)-third:])
+	from, to := best(samples[:third]), best(samples[len(samples)-third:])
 	local := to.local.Sub(from.local)
 	return float64(to.server.Sub(from.server)-local) / float64(local), float64(from.took+to.took) / 2 / float64(local), true
 }

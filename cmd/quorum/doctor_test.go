@@ -70,6 +70,16 @@ func TestDoctorComparesClocks(t *testing.T) {
 	}
 }
 
+func TestDoctorDoesNotMistakeALateCallForClockDrift(t *testing.T) {
+	for _, late := range []int{0, sampleCount - 1} {
+		samples := fakeSamples(1, 2*time.Millisecond)
+		samples[late].took, samples[late].server = time.Millisecond, samples[late].server.Add(50*time.Millisecond)
+		if found := timingFindings("a", samples); len(found) != 2 || found[1].severity != healthy {
+			t.Errorf("call %d started late: got %+v, want a healthy clock", late, found)
+		}
+	}
+}
+
 func TestDoctorRecommendsMinimumTTL(t *testing.T) {
 	three := []quorum.Store{memstore.New("a"), memstore.New("b"), memstore.New("c")}
 	for took, want := range map[time.Duration]string{
