@@ -106,9 +106,7 @@ func TestCronJobsContinueDuringMembershipChange(t *testing.T) {
 	newFile := filepath.Join(filepath.Dir(systemFile), "new-stores")
 	put := func(path string, dsns []string) {
 		t.Helper()
-		if err := os.WriteFile(path, []byte(strings.Join(dsns, "\n")), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		putLines(t, path, dsns...)
 		t.Cleanup(func() { _ = os.Remove(path) })
 	}
 	put(systemFile, strings.Fields(old))

@@ -4,10 +4,11 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 // Two machines with disjoint stores both acquire the lock, and their logs reveal it.
@@ -20,12 +21,15 @@ func TestCheckFindsOverlapInRunLogs(t *testing.T) {
 		}
 		return binary + " run --store file:" + filepath.Join(dir, machine) + " --log " + machine + ".log invoices -- "
 	}
-	job := exec.Command("sh", "-c", run("a")+"sh -c 'unset QUORUM_HELD; "+run("b")+"true'; "+run("c")+"true")
+	job := testserver.Command(t, "sh", "-c", run("a")+"sh -c 'unset QUORUM_HELD; "+run("b")+"true'; "+run("c")+"true")
 	job.Dir = dir
 	if out, err := job.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	file := func(machine string) string { return filepath.Join(dir, machine+".log") }
+	for _, machine := range []string{"a", "b", "c"} {
+		awaitLog(t, file(machine), "lock released")
+	}
 	code, out, errs := call(t, "check", file("a"), file("c"))
 	if want := "2 leases on 1 lock from "; code != 0 || errs != "" || !strings.HasPrefix(out, want) || !strings.HasSuffix(out, ": no overlapping holders\n") {
 		t.Errorf("sequential holders: exit code %d\n%s%s", code, out, errs)

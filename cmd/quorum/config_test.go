@@ -5,7 +5,6 @@ package main
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/config"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/filestore"
 )
 
@@ -26,7 +26,7 @@ func withSettings(t *testing.T, path, text string) func(environ string, args ...
 	}
 	return func(environ string, args ...string) (int, string) {
 		t.Helper()
-		cmd := exec.CommandContext(testContext(t), binary, args...)
+		cmd := testserver.Command(t, binary, args...)
 		cmd.Env = append(os.Environ(), storeset.FileVariable+"="+path)
 		cmd.Env = append(cmd.Env, strings.Fields(environ)...)
 		out, _ := cmd.CombinedOutput()
@@ -37,8 +37,7 @@ func withSettings(t *testing.T, path, text string) func(environ string, args ...
 func TestSettingsPrecedence(t *testing.T) {
 	set := stores(t)
 	quorum := withSettings(t, filepath.Join(t.TempDir(), "quorum.yaml"), "stores: "+set+"\nttl: 21s\nlabel: ${WHO}\nmax_ttl: 2m\nwait: 0\n")
-	holder := hold(t, set, "held", "--max-ttl", "2m")
-	defer func() { _ = holder.Process.Kill() }()
+	hold(t, set, "held", "--max-ttl", "2m")
 	for _, c := range []struct {
 		environ, args string
 		code          int
@@ -84,7 +83,8 @@ func TestSettingsPrecedence(t *testing.T) {
 // can set.
 func TestServiceAndCLIShareConfigFile(t *testing.T) {
 	a, b, path := stores(t), stores(t), filepath.Join(t.TempDir(), "quorum.yaml")
-	quorum := withSettings(t, path, "stores: ["+a+", "+b+"]\nstrategy: unanimous\njobs:\n  stores: "+stores(t)+"\n")
+	limit := "call_limit: " + testCallLimit.String() + "\n"
+	quorum := withSettings(t, path, "stores: ["+a+", "+b+"]\nstrategy: unanimous\n"+limit+"jobs:\n  stores: "+stores(t)+"\n  "+limit)
 	service, err := config.Load(t.Context(), path, nil, filestore.Opener())
 	if err != nil {
 		t.Fatal(err)

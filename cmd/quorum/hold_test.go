@@ -96,7 +96,6 @@ func TestMinHoldKeepsLockAfterChildExits(t *testing.T) {
 	for name, set := range map[string]string{"file": stores(t), "redis": redis} {
 		t.Run(name, func(t *testing.T) {
 			run(t, set, "run", "--min-hold", "10m", "long", "--", "true").expect(0) // exits without waiting for the release
-			killHolderAtCleanup(t, set, "long")
 			run(t, set, "run", "--try", "-E", "0", "long", "--", "false").expect(0)
 
 			began := time.Now()
@@ -110,12 +109,11 @@ func TestMinHoldKeepsLockAfterChildExits(t *testing.T) {
 	run(t, redis, "run", "--min-hold", "11m", "key", "--", "true").expect(exit.Usage)
 	slot := []string{"run", "--try", "--slots", "1", "--min-hold", "10m", "slot", "--", "true"}
 	run(t, redis, slot...).expect(0)
-	killHolderAtCleanup(t, redis, "slot#1")
 	run(t, redis, slot...).expect(exit.Held)
 }
 
-// This test runs a cron job on three machines with a clock skew of 0.3 s. The job finishes before
-// the next machine starts it.
+// This test runs a cron job on three machines whose clocks differ. The job finishes on the first
+// machine before the others start it.
 func TestShortJobRunsOncePerTick(t *testing.T) {
 	t.Parallel()
 	ticks, hold := soak.Pick(2, 100), soak.Pick(shortTTL, 3*time.Second)
@@ -125,15 +123,14 @@ func TestShortJobRunsOncePerTick(t *testing.T) {
 			nodes, set := newRedisSet(t, 3, "--max-ttl", hold.String())
 			log := filepath.Join(t.TempDir(), "runs")
 			for tick := range ticks {
-				var machines []*running
-				for range 3 {
-					machines = append(machines, begin(t, set, "run", "--try", "-E", "0", "--min-hold", hold.String(), "--ttl", hold.String(),
-						"--max-ttl", hold.String(), "nightly-report", "--", "sh", "-c", "echo run >>"+log+"; sleep 0.1"))
-					time.Sleep(300 * time.Millisecond)
+				machine := func() *running {
+					return begin(t, set, "run", "--try", "-E", "0", "--min-hold", hold.String(), "--ttl", hold.String(),
+						"--max-ttl", hold.String(), "nightly-report", "--", "sh", "-c", "echo run >>"+log)
 				}
-				for _, m := range machines {
-					m.expect(0)
-				}
+				machine().expect(0)
+				second, third := machine(), machine()
+				second.expect(0)
+				third.expect(0)
 				text, err := os.ReadFile(log)
 				if err != nil {
 					t.Fatal(err)

@@ -4,7 +4,6 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -66,6 +66,10 @@ func testMain(m *testing.M) int {
 	ldflags := "-ldflags=-w " + files + "File=" + systemFile + " " + files + "Settings=" + systemFile + ".yaml"
 	if out, err := exec.Command("go", "build", "-o", binary, ldflags, ".").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build the CLI: %v\n%s", err, out)
+		return 1
+	}
+	if err := os.Chmod(binary, 0o755); err != nil { // regardless of the umask
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()
@@ -146,10 +150,10 @@ func newRedisSet(t *testing.T, count int, flags ...string) ([]*testserver.RedisN
 // begin starts quorum, with stores in QUORUM_STORES unless set is empty.
 func begin(t *testing.T, set string, args ...string) *running {
 	t.Helper()
-	return start(t, exec.Command(binary, args...), environment(set, args...))
+	return start(t, testserver.Command(t, binary, args...), environment(set, args...))
 }
 
-// start starts a process that is killed when the test ends.
+// start starts a command from testserver.Command.
 func start(t *testing.T, cmd *exec.Cmd, env []string) *running {
 	t.Helper()
 	stdout, stderr := newOutputFile(t), newOutputFile(t)
@@ -168,15 +172,13 @@ func start(t *testing.T, cmd *exec.Cmd, env []string) *running {
 		r.took = time.Since(r.began)
 		r.code = shellCode(r.ProcessState)
 	}()
-	r.t.Cleanup(func() {
-		select {
-		case <-r.ended:
-		default:
-			_ = r.Process.Kill()
-			<-r.ended
-		}
-	})
+	t.Cleanup(func() { <-r.ended }) // the process is killed when the test's context is canceled
 	return r
+}
+
+// arguments returns the arguments of quorum, for messages.
+func (r *running) arguments() string {
+	return strings.Join(r.Args[slices.Index(r.Args, binary)+1:], " ")
 }
 
 // shellCode returns the exit code that a shell would report for a process.
@@ -193,7 +195,7 @@ func (r *running) wait() *running {
 	select {
 	case <-r.ended:
 	case <-time.After(time.Minute):
-		r.t.Fatalf("quorum %s did not exit within a minute\n%s", strings.Join(r.Args[1:], " "), r.stderr)
+		r.t.Fatalf("quorum %s did not exit within a minute\n%s", r.arguments(), r.stderr)
 	}
 	return r
 }
@@ -209,7 +211,7 @@ func (r *running) expect(code int) *running {
 	r.t.Helper()
 	if r.wait(); r.code != code {
 		r.t.Errorf("quorum %s: code %d, want %d\nstdout: %s\nstderr: %s",
-			strings.Join(r.Args[1:], " "), r.code, code, r.stdout, r.stderr)
+			r.arguments(), r.code, code, r.stdout, r.stderr)
 	}
 	return r
 }
@@ -224,18 +226,21 @@ func (r *running) signal(sig syscall.Signal) {
 // eventually polls a condition that depends on other processes.
 func eventually(t *testing.T, within time.Duration, condition string, met func() bool) {
 	t.Helper()
-	for end := time.Now().Add(within); !met(); {
-		if time.Now().After(end) {
+	for end := time.Now().Add(within); ; time.Sleep(2 * time.Millisecond) {
+		expired := time.Now().After(end) // before the last poll, in case this process stalls
+		if met() {
+			return
+		}
+		if expired {
 			t.Fatalf("timed out after %v waiting for %s", within, condition)
 		}
-		time.Sleep(2 * time.Millisecond)
 	}
 }
 
 // hold starts a quorum run that holds key until it is signaled, and waits for its child to start.
 func hold(t *testing.T, set, key string, flags ...string) *running {
 	t.Helper()
-	args := append([]string{"run", "--order", "all-at-once"}, flags...) // so that every store has a vote
+	args := append([]string{"run", "--order", "all-at-once"}, flags...) // see awaitVotes
 	r := begin(t, set, append(args, key, "--", "sh", "-c", "echo started; exec sleep 1000")...)
 	eventually(t, time.Minute, "the holder's child to start\n"+r.stderr.String(), func() bool {
 		return strings.Contains(r.stdout.String(), "started")
@@ -243,19 +248,31 @@ func hold(t *testing.T, set, key string, flags ...string) *running {
 	return r
 }
 
+// awaitVotes waits until every store has a vote for key. hold returns as soon as a quorum has.
+func awaitVotes(t *testing.T, set, key string, flags ...string) {
+	t.Helper()
+	eventually(t, time.Minute, "every store to vote for "+key, func() bool {
+		status := decodeOutput[statusJSON](t, run(t, set, append([]string{"status", "--json", key}, flags...)...))
+		return !slices.ContainsFunc(status.Stores, func(s storeJSON) bool { return len(s.Holders) == 0 })
+	})
+}
+
+// awaitLog waits until a file of quorum run --log contains text, and returns its content. The last
+// records may be written after quorum run has exited.
+func awaitLog(t *testing.T, path, text string) (log string) {
+	t.Helper()
+	eventually(t, time.Minute, text+" in "+path, func() bool {
+		log = outputFile(path).String()
+		return strings.Contains(log, text) && strings.HasSuffix(log, "\n")
+	})
+	return log
+}
+
 // useLongTTL sets the TTL and MaxTTL far above the one minute for which the helpers wait. A command
 // that wrongly waits for a lease or a quarantine to expire then fails the test on any machine.
 func useLongTTL(t *testing.T) {
 	t.Setenv("QUORUM_TTL", "10m")
 	t.Setenv("QUORUM_MAX_TTL", "10m")
-}
-
-// killHolderAtCleanup kills the process that holds key when the test ends. That process outlives
-// quorum run while it waits for --min-hold or for a hung store.
-func killHolderAtCleanup(t *testing.T, set, key string) {
-	t.Helper()
-	holder := holderOf(t, set, key)
-	t.Cleanup(func() { _ = holder.Kill() })
 }
 
 // holderOf returns the process that holds key.
@@ -294,12 +311,6 @@ func pids(t *testing.T, file string, count int) []int {
 		}
 		return len(found) == count
 	})
-	t.Cleanup(func() {
-		for _, pid := range found {
-			_ = syscall.Kill(-pid, syscall.SIGKILL) // the children of a session leader
-			_ = syscall.Kill(pid, syscall.SIGKILL)
-		}
-	})
 	return found
 }
 
@@ -316,19 +327,12 @@ func alive(pid int) bool {
 	return !bytes.HasPrefix(bytes.TrimSpace(rest), []byte("Z"))
 }
 
-// testContext returns a context that limits how long a test's subprocesses can run.
-func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // output checks that a command prints all parts.
 func (r *running) output(parts ...string) {
 	r.t.Helper()
 	for _, part := range parts {
 		if text := r.stdout.String() + r.stderr.String(); !strings.Contains(text, part) {
-			r.t.Errorf("quorum %s did not print %q:\n%s", strings.Join(r.Args[1:], " "), part, text)
+			r.t.Errorf("quorum %s did not print %q:\n%s", r.arguments(), part, text)
 		}
 	}
 }
@@ -338,7 +342,7 @@ func (r *running) mentions(parts ...string) {
 	r.t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(r.stderr.String(), part) {
-			r.t.Errorf("quorum %q does not mention %q: %s", r.Args[1:], part, r.stderr)
+			r.t.Errorf("quorum %s does not mention %q: %s", r.arguments(), part, r.stderr)
 		}
 	}
 }

@@ -77,12 +77,7 @@ func TestWaitMessageShowsHolderAgeAndExpiry(t *testing.T) {
 func TestWaitersReportTheirQueuePosition(t *testing.T) {
 	_, set := newRedisSet(t, 3)
 	hold(t, set, "held")
-	var output []func() string
-	for range 2 {
-		output = append(output, begin(t, set, "run", "held", "--", "true").stderr.String)
+	for _, position := range []string{"1", "2"} {
+		begin(t, set, "run", "held", "--", "true").awaitStderr("queue position " + position)
 	}
-	eventually(t, time.Minute, "the waiters to report queue positions 1 and 2", func() bool {
-		text := output[0]() + output[1]()
-		return strings.Contains(text, "queue position 1") && strings.Contains(text, "queue position 2")
-	})
 }

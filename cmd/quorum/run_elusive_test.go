@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 const exitMainThread = "exit-main-thread"
@@ -41,10 +41,9 @@ func beginWatched(t *testing.T, set, script string, flags ...string) (r *running
 	inherited := os.NewFile(uintptr(pipe[1]), "inherited")
 	defer inherited.Close()
 	args := append(append([]string{"run"}, flags...), "key", "--", "sh", "-c", script)
-	cmd := exec.Command(binary, args...)
+	cmd := testserver.Command(t, binary, args...)
 	cmd.ExtraFiles = []*os.File{inherited}
 	r = start(t, cmd, environment(set, args...))
-	t.Cleanup(func() { _ = syscall.Kill(-r.Process.Pid, syscall.SIGKILL) })
 	eventually(t, time.Minute, "the command to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
 	return r, func() bool {
 		_, err := syscall.Read(pipe[0], make([]byte, 1))

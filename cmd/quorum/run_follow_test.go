@@ -14,9 +14,13 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 )
 
+// putLines replaces a file atomically, because a running quorum may read it at any time.
 func putLines(t *testing.T, path string, lines ...string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+	if err := os.WriteFile(path+".tmp", []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(path+".tmp", path); err != nil {
 		t.Fatal(err)
 	}
 }

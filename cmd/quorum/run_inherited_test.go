@@ -3,7 +3,6 @@
 package main
 
 import (
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,12 +11,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 // beginAfter starts a shell that runs prelude and then replaces itself with quorum.
 func beginAfter(t *testing.T, set, prelude string, args ...string) *running {
 	t.Helper()
-	cmd := exec.Command("sh", append([]string{"-c", prelude + "\nexec \"$@\"", "sh", binary}, args...)...)
+	cmd := testserver.Command(t, "sh", append([]string{"-c", prelude + "\nexec \"$@\"", "sh", binary}, args...)...)
 	return start(t, cmd, environment(set, args...))
 }
 
@@ -30,7 +30,9 @@ func TestRunStopsOnlyItsOwnCommand(t *testing.T) {
 	}{
 		"lost lock": {func(t *testing.T, set string, _ *running) { run(t, set, "force", "--yes", "key").expect(0) }, exit.Lost, true},
 		"dead holder": {func(t *testing.T, set string, _ *running) {
-			t.Run("kill", func(t *testing.T) { killHolderAtCleanup(t, set, "key") })
+			if err := holderOf(t, set, "key").Kill(); err != nil {
+				t.Fatal(err)
+			}
 		}, exit.Lost, true},
 		"SIGKILL": {func(_ *testing.T, _ string, r *running) { r.signal(syscall.SIGKILL) }, 137, true},
 		"SIGTERM": {func(_ *testing.T, _ string, r *running) { r.signal(syscall.SIGTERM) }, 143, false},
@@ -60,7 +62,6 @@ func TestRunWithInheritedChildrenPassesOnStreamsAndExitStatus(t *testing.T) {
 	dir := t.TempDir()
 	helper := filepath.Join(dir, "helper")
 	r := beginAfter(t, stores(t), "sleep 1000 & echo $! >"+helper+"; exec <"+helper, "run", "key", "--", "sh", "-c", "wc -l; echo diagnostic >&2; exit 3")
-	pids(t, helper, 1)
 	if r.expect(3); strings.TrimSpace(r.stdout.String()) != "1" || r.stderr.String() != "diagnostic\n" {
 		t.Errorf("stdout %q, stderr %q", r.stdout, r.stderr)
 	}
@@ -69,9 +70,8 @@ func TestRunWithInheritedChildrenPassesOnStreamsAndExitStatus(t *testing.T) {
 func TestCtrlCAbortsCallingScriptWithProcessSubstitution(t *testing.T) {
 	t.Parallel()
 	s := startShell(t, stores(t))
-	s.send(`bash -c '"$q" run key -- sh -c "echo start""ed; exec sleep 1000" 2> >(trap "" INT; cat); echo contin''ued'` + "\n")
+	s.send(`bash -c '"$q" run key -- ` + interruptible(t) + ` 2> >(trap "" INT; cat); echo contin''ued'` + "\n")
 	s.waitFor("started")
-	time.Sleep(300 * time.Millisecond) // a shell that is just starting sleep may miss the signal
 	s.clear()
 	s.send("\x03")
 	s.waitFor("$ ")

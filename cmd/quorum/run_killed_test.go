@@ -17,7 +17,6 @@ func TestKilledRunKillsDescendantsOfNestedRun(t *testing.T) {
 	set, file := stores(t), filepath.Join(t.TempDir(), "pids")
 	r := begin(t, set, "run", "outer", "--", binary, "run", "inner", "--", "sh", "-c", processTree(file))
 	command := pids(t, file, processTreeSize)
-	killHolderAtCleanup(t, set, "inner")
 	if err := holderOf(t, set, "inner").Signal(syscall.SIGSTOP); err != nil { // makes it lose the race
 		t.Fatal(err)
 	}
@@ -71,7 +70,6 @@ func TestKillingTheCommandKillsItsDescendantsBeforeTheRelease(t *testing.T) {
 	r := begin(t, stores(t), "run", "key", "--", "sh", "-c", "sleep 1000 >/dev/null 2>&1 & echo $! >"+file+"; kill -9 $$")
 	descendant := pids(t, file, 1)[0]
 	if r.expect(137); alive(descendant) {
-		_ = syscall.Kill(descendant, syscall.SIGKILL)
 		t.Error("a descendant is still running after the lock was released")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -30,6 +29,7 @@ func TestOnceRerunsTickUntilSuccess(t *testing.T) {
 }
 
 func testOnce(t *testing.T, set string) {
+	t.Setenv("TZ", fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12)) // where it is noon, so that the day does not change
 	run(t, set, "init", "--yes").expect(0)
 	once := func(tick, command string) *running {
 		return run(t, set, "run", "--once", tick, "invoices", "--", "sh", "-c", command)
@@ -139,7 +139,7 @@ func TestOnceSharesAFullHistoryWithTheSecondRelease(t *testing.T) {
 	once := func(program string, n, wantCode int, wantRun bool) {
 		t.Helper()
 		tick := fmt.Sprintf("%s %02d", strings.Repeat("x", 120), n) // 33 of these fill the history
-		cmd := exec.CommandContext(testContext(t), program, "run", "--once", tick, "job", "--", "echo", "RAN")
+		cmd := testserver.Command(t, program, "run", "--once", tick, "job", "--", "echo", "RAN")
 		cmd.Env = append(os.Environ(), "QUORUM_STORES="+set)
 		if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != wantCode || strings.Contains(string(out), "RAN") != wantRun {
 			t.Fatalf("%s, tick %d: %v, want code %d and run %v\n%s", program, n, err, wantCode, wantRun, out)
@@ -196,7 +196,7 @@ echo done $1 $3 >>runs
 func TestOnceToleratesMachineAndServerFailures(t *testing.T) {
 	t.Parallel()
 	ticks, pause := soak.Pick(4, 1000), soak.Pick(8*time.Second, 25*time.Second)
-	nodes, set := newRedisSet(t, 3, "--max-ttl", "4s")
+	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	dir := t.TempDir()
 	var recorded sync.Map // runs that exited with 0, so their success was recorded
 	var machines sync.WaitGroup
@@ -217,7 +217,7 @@ func TestOnceToleratesMachineAndServerFailures(t *testing.T) {
 						outcome = "fail"
 					}
 					id := fmt.Sprintf("%d-%d-%d", m, tick, try)
-					r := begin(t, set, "run", "--once", fmt.Sprint("tick ", tick), "--wait", "30s", "--ttl", "3s", "--max-ttl", "4s", defaultLimit, "invoices",
+					r := begin(t, set, "run", "--once", fmt.Sprint("tick ", tick), "--wait", "30s", "--ttl", shortTTL.String(), recoveryFlag, defaultLimit, "invoices",
 						"--", "sh", "-c", "cd "+dir+"; "+onceJob, "job", fmt.Sprint(tick), outcome, id)
 					<-r.ended
 					if r.code == 0 {
@@ -229,11 +229,12 @@ func TestOnceToleratesMachineAndServerFailures(t *testing.T) {
 		})
 	}
 	stop := make(chan struct{})
-	var faults sync.WaitGroup
-	faults.Go(func() { injectFaults(nodes, pause, stop) })
-	machines.Wait()
-	close(stop)
-	faults.Wait()
+	go func() {
+		defer close(stop)
+		machines.Wait()
+	}()
+	defer machines.Wait()
+	injectFaults(t, nodes, set, pause, stop)
 	text, err := os.ReadFile(filepath.Join(dir, "runs"))
 	if err != nil {
 		t.Fatal(err)
@@ -241,8 +242,9 @@ func TestOnceToleratesMachineAndServerFailures(t *testing.T) {
 	checkOnce(t, string(text), ticks, &recorded)
 }
 
-// injectFaults wipes or stalls one server at a time until stop is closed.
-func injectFaults(nodes []*testserver.RedisNode, pause time.Duration, stop chan struct{}) {
+// injectFaults wipes or stalls one server at a time until stop is closed. It waits for each
+// server to recover, because the history of ticks does not survive the loss of two.
+func injectFaults(t *testing.T, nodes []*testserver.RedisNode, set string, pause time.Duration, stop chan struct{}) {
 	random := rand.New(rand.NewPCG(1, 99))
 	for i := 0; ; i++ {
 		select {
@@ -250,6 +252,7 @@ func injectFaults(nodes []*testserver.RedisNode, pause time.Duration, stop chan 
 			return
 		case <-time.After(pause):
 		}
+		awaitSpare(t, set)
 		if n := nodes[i%len(nodes)]; random.IntN(3) > 0 {
 			n.RestartEmpty()
 		} else {

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
@@ -20,8 +18,7 @@ import (
 func TestRunPicksUpRotatedCredentials(t *testing.T) {
 	t.Parallel()
 	node := testserver.Redis(t, testserver.RedisConfig("user blue on >old-secret ~* &* +@all", "user green on >new-secret ~* &* +@all"))
-	admin := redis.NewClient(&redis.Options{Addr: node.Addr})
-	defer admin.Close()
+	admin := redisClient(t, node, "")
 	file := filepath.Join(t.TempDir(), "stores")
 	putLines(t, file, "redis://blue:old-secret@"+node.Addr)
 	run(t, "", "init", "--yes", "--stores-file", file).expect(0)
@@ -73,7 +70,9 @@ func TestDoctorReportsDisagreementAboutVoteAfterRestart(t *testing.T) {
 	t.Parallel()
 	dsn := "redis://" + testserver.Redis(t).Addr + "?name=a"
 	run(t, dsn, "init", "--yes").expect(0)
-	run(t, dsn+"&vote_after_restart=true", "run", "key", "--", "true").expect(0).mentions("disagree about vote_after_restart")
+	holder := hold(t, dsn+"&vote_after_restart=true", "key")
+	holder.awaitStderr("disagree about vote_after_restart")
+	holder.stillHolds()
 	for _, dsn := range []string{dsn, dsn + "&vote_after_restart=true"} {
 		run(t, dsn, "doctor").expect(70).output("warning  store a: clients disagree about vote_after_restart")
 	}

@@ -3,11 +3,13 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -25,7 +27,6 @@ type terminalSession struct {
 	cmd  *exec.Cmd
 	file *os.File
 	out  *buffer
-	done chan struct{}
 }
 
 // startShell starts an interactive shell, with quorum in $q.
@@ -41,21 +42,21 @@ func startShell(t *testing.T, set string) *terminalSession {
 
 func startInTerminal(t *testing.T, set, name string, args ...string) *terminalSession {
 	t.Helper()
-	s := &terminalSession{t: t, cmd: exec.Command(name, args...), out: &buffer{}, done: make(chan struct{})}
+	s := &terminalSession{t: t, out: &buffer{}}
+	var reading sync.WaitGroup
+	t.Cleanup(func() { // after the processes that keep the terminal open have been killed
+		reading.Wait()
+		_ = s.file.Close()
+	})
+	s.cmd = testserver.Command(t, name, args...)
 	s.cmd.Env = append(os.Environ(), storeset.Variable+"="+set, "PS1=$ ", "HISTFILE=", "TERM=xterm", "q="+binary)
 	var err error
 	if s.file, err = pty.Start(s.cmd); err != nil {
 		t.Fatal(err)
 	}
-	go func() {
-		defer close(s.done)
-		_, _ = s.file.WriteTo(s.out) // ends with the terminal
-	}()
+	reading.Go(func() { _, _ = s.file.WriteTo(s.out) }) // ends with the terminal
 	t.Cleanup(func() {
-		_ = s.cmd.Process.Kill()
-		_ = s.cmd.Wait()
-		_ = s.file.Close()
-		<-s.done
+		_ = s.cmd.Wait() // the process is killed when the test's context is canceled
 	})
 	return s
 }
@@ -89,6 +90,18 @@ func (s *terminalSession) code() int {
 	return s.cmd.ProcessState.ExitCode()
 }
 
+// interruptible returns a command line that prints "started" and runs until it is interrupted. A
+// shell could miss the signal as it executes a program.
+func interruptible(t *testing.T) string { return "cat " + write(t, "message", "started\n") + " -" }
+
+// awaitSuspended waits until the process whose ID is in file has been suspended. A shell reports
+// a job as stopped as soon as quorum run is.
+func awaitSuspended(t *testing.T, file string) {
+	t.Helper()
+	status := outputFile(fmt.Sprintf("/proc/%d/status", pids(t, file, 1)[0]))
+	eventually(t, time.Minute, "the child to be suspended", func() bool { return strings.Contains(status.String(), "State:\tT") })
+}
+
 func TestChildRunsInTerminalForeground(t *testing.T) {
 	t.Parallel()
 	s := startInTerminal(t, stores(t), binary, "run", "key", "--", "sh", "-c", `
@@ -107,7 +120,9 @@ func TestChildRunsInTerminalForeground(t *testing.T) {
 func TestChildReceivesCtrlCOnce(t *testing.T) {
 	useLongTTL(t)
 	set := stores(t)
-	s := startInTerminal(t, set, binary, "run", "key", "--", "sh", "-c",
+	// Until the parent has left the terminal's session, it receives Ctrl-C too.
+	const awaitParent = `until [ "$(cut -d ' ' -f 6 /proc/$PPID/stat)" = $PPID ]; do sleep 0.01; done; `
+	s := startInTerminal(t, set, binary, "run", "key", "--", "sh", "-c", awaitParent+
 		`trap 'echo int; n=$((n+1))' INT; echo started; while [ "$n" != 1 ]; do sleep 0.01; done; sleep 0.2; echo "n is $n"; exit $n`)
 	s.waitFor("started")
 	s.send("\x03")
@@ -122,17 +137,17 @@ func TestChildReceivesCtrlCOnce(t *testing.T) {
 
 func TestSuspendedJobKeepsLockAndResumes(t *testing.T) {
 	t.Parallel()
-	set := stores(t)
+	set, file := stores(t), filepath.Join(t.TempDir(), "pid")
 	s := startShell(t, set)
-	s.send(`"$q" run --ttl 10s key -- sh -c 'echo start''ed; read -r line; echo "got $line"; exit 3'` + "\n")
+	s.send(`"$q" run --ttl 10s key -- sh -c 'echo $$ >` + file + `; echo start''ed; read -r line; echo "got $line"; exit 3'` + "\n")
 	s.waitFor("started")
 	s.send("\x1a")
 	s.waitFor("Stopped")
-	time.Sleep(300 * time.Millisecond) // the child may read another key before it is suspended
+	awaitSuspended(t, file)
 	s.clear()
 	s.send("echo shell has ter''minal\n") // the shell has its terminal back
 	s.waitFor("shell has terminal")
-	run(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held) // the lock stays held for longer than its TTL
+	runUndisturbed(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held) // the lock stays held for longer than its TTL
 	s.send("fg\n")
 	time.Sleep(50 * time.Millisecond) // the child gets the line even if it is typed ahead
 	s.send("input\n")
@@ -146,12 +161,13 @@ func TestSuspendedJobKeepsLockAndResumes(t *testing.T) {
 func TestStoppedJobThatLostItsLockDoesNotContinue(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
-	mark := filepath.Join(t.TempDir(), "continued")
+	mark, file := filepath.Join(t.TempDir(), "continued"), filepath.Join(t.TempDir(), "pid")
 	s := startShell(t, set)
-	s.send(`"$q" run --ttl 10s key -- sh -c 'trap "touch ` + mark + `" TERM CONT; echo start''ed; read -r line; touch ` + mark + `'` + "\n")
+	s.send(`"$q" run --ttl 10s key -- sh -c 'trap "touch ` + mark + `" TERM CONT; echo $$ >` + file + `; echo start''ed; read -r line; touch ` + mark + `'` + "\n")
 	s.waitFor("started")
 	s.send("\x1a")
 	s.waitFor("Stopped")
+	awaitSuspended(t, file)
 	run(t, set, "force", "--yes", "key").expect(0)
 	s.waitFor("lock lost")
 	s.clear()
@@ -216,7 +232,7 @@ func TestRunWorksWithPager(t *testing.T) {
 			s.clear()
 			s.send(line + "\n")
 			s.waitFor("\n9")
-			run(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held)
+			runUndisturbed(t, set, "run", "--wait", "11s", "key", "--", "true").expect(exit.Held)
 			s.send("q")
 			s.waitFor("$ ")
 			awaitFree(t, set, "key")
@@ -227,15 +243,14 @@ func TestRunWorksWithPager(t *testing.T) {
 func TestCtrlCAbortsCallingScript(t *testing.T) {
 	t.Parallel()
 	s := startShell(t, stores(t))
-	s.send(`bash -c 'for i in 1 2; do "$q" run key -- sh -c "echo start""ed \$0; sleep 60" $i; done; echo contin''ued'` + "\n")
-	s.waitFor("started 1")
-	time.Sleep(300 * time.Millisecond) // a shell that is just starting sleep may miss the signal
+	s.send(`bash -c 'for i in 1 2; do "$q" run key -- ` + interruptible(t) + `; done; echo contin''ued'` + "\n")
+	s.waitFor("started")
 	s.clear()
 	s.send("\x03")
 	s.waitFor("$ ")
 	s.send("echo code $?\n")
 	s.waitFor("code 130")
-	if text := s.out.String(); strings.Contains(text, "started 2") || strings.Contains(text, "continued") {
+	if text := s.out.String(); strings.Contains(text, "started") || strings.Contains(text, "continued") {
 		t.Errorf("the script continued after Ctrl-C:\n%s", text)
 	}
 }
@@ -279,7 +294,7 @@ func TestBlockedStderrDoesNotDelayTheChild(t *testing.T) {
 	}
 	holder := hold(t, set, "key")
 	mark := filepath.Join(t.TempDir(), "started")
-	waiter := exec.CommandContext(testContext(t), binary, "run", "key", "--", "touch", mark)
+	waiter := testserver.Command(t, binary, "run", "key", "--", "touch", mark)
 	waiter.Env = append(os.Environ(), storeset.Variable+"="+set)
 	waiter.Stderr = writer
 	if err := waiter.Start(); err != nil {

@@ -22,7 +22,7 @@ import (
 )
 
 func TestChildInheritsStandardStreams(t *testing.T) {
-	cmd := exec.CommandContext(testContext(t), binary, "run", "key", "--", "sh", "-c", "cat; echo diagnostic >&2; exit 3")
+	cmd := testserver.Command(t, binary, "run", "key", "--", "sh", "-c", "cat; echo diagnostic >&2; exit 3")
 	cmd.Env = append(os.Environ(), storeset.Variable+"="+stores(t))
 	cmd.Stdin = strings.NewReader("piped input")
 	stderr := &buffer{}
@@ -94,7 +94,6 @@ func TestHungStoreDoesNotDelayExit(t *testing.T) {
 	useLongTTL(t)
 	nodes, set := newRedisSet(t, 3)
 	r := hold(t, set, "key", "--call-limit", "5m") // waiting for the hung store would time out the test
-	killHolderAtCleanup(t, set, "key")
 	nodes[1].Stall()
 	r.signal(syscall.SIGTERM)
 	r.expect(143)
@@ -102,19 +101,12 @@ func TestHungStoreDoesNotDelayExit(t *testing.T) {
 }
 
 func TestReapingOrphansPreservesExitStatus(t *testing.T) {
+	// The script ends once the parent has no children but the script itself and the holder.
 	script := `i=0; while [ $i -lt 100 ]; do (sleep 0.01 &); i=$((i+1)); done
-		sleep 1.2; grep -l '^State:.Z' /proc/[0-9]*/status 2>/dev/null | while read -r f; do
-			[ "$(sed -n 's/^PPid:.//p' "$f")" = "$PPID" ] && echo zombie; done; exit 7`
+		while [ $(grep -l "^PPid:.$PPID\$" /proc/[0-9]*/status 2>/dev/null | wc -l) -gt 2 ]; do sleep 0.1; done; exit 7`
 	run := func(t *testing.T, name string, args ...string) {
-		cmd := exec.CommandContext(testContext(t), name, append(args, "run", "key", "--", "sh", "-c", script)...)
-		cmd.Env = append(os.Environ(), storeset.Variable+"="+stores(t))
-		out, _ := cmd.CombinedOutput()
-		if code := cmd.ProcessState.ExitCode(); code != 7 {
-			t.Errorf("code %d, want 7\n%s", code, out)
-		}
-		if n := strings.Count(string(out), "zombie"); n > 0 {
-			t.Errorf("%d zombies were left", n)
-		}
+		cmd := testserver.Command(t, name, append(args, "run", "key", "--", "sh", "-c", script)...)
+		start(t, cmd, environment(stores(t))).expect(7)
 	}
 	t.Run("as subreaper", func(t *testing.T) { run(t, binary) })
 	t.Run("as PID 1", func(t *testing.T) {
@@ -203,6 +195,9 @@ func TestFailureExitCodes(t *testing.T) {
 			}
 			r := start(t, c.set, c.args...).expect(c.code)
 			lines := strings.Split(strings.TrimSpace(r.stderr.String()), "\n")
+			if r.took >= 2*time.Second { // a stall may prolong a short wait until it is reported
+				lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, " elapsed): ") })
+			}
 			if len(lines) != 1 || !strings.HasPrefix(lines[0], "quorum: ") {
 				t.Errorf("got %q, want one line that begins with \"quorum: \"", lines)
 			}
@@ -212,7 +207,7 @@ func TestFailureExitCodes(t *testing.T) {
 
 // A failure before the lock is acquired must not be reported as a lost lock.
 func TestDescriptorExhaustionIsNotALostLock(t *testing.T) {
-	cmd := exec.Command("sh", "-c", `ulimit -n 10; exec "$0" run --store "$1" key -- true`, binary, stores(t))
+	cmd := testserver.Command(t, "sh", "-c", `ulimit -n 10; exec "$0" run --store "$1" key -- true`, binary, stores(t))
 	out, _ := cmd.CombinedOutput()
 	if code := cmd.ProcessState.ExitCode(); code != exit.Failed || !strings.Contains(string(out), "too many open files") {
 		t.Errorf("code %d: %s", code, out)
@@ -279,7 +274,7 @@ func TestRunExplainsATTLAboveMaxTTL(t *testing.T) {
 }
 
 func TestRunUsesTheDefaultPathInAnEmptyEnvironment(t *testing.T) {
-	cmd := exec.CommandContext(testContext(t), binary, "run", "--store", stores(t), "job", "--", "env")
+	cmd := testserver.Command(t, binary, "run", "--store", stores(t), "job", "--", "env")
 	cmd.Env = []string{}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "QUORUM_KEY=job") || strings.Contains(string(out), "PATH=") {
 		t.Errorf("got %v and the environment\n%s", err, out)
@@ -301,7 +296,8 @@ func TestFlagsMayPrecedeTheSubcommand(t *testing.T) {
 }
 
 func TestRunWarnsOnceIfTheLogCannotBeWritten(t *testing.T) {
-	r := run(t, stores(t), "run", "--log", "/dev/full", "key", "--", "sleep", "0.2").expect(0)
+	const awaitWarning = "until grep -q 'no space left' /proc/$$/fd/2; do sleep 0.01; done"
+	r := run(t, stores(t), "run", "--log", "/dev/full", "key", "--", "sh", "-c", awaitWarning).expect(0)
 	if n := strings.Count(r.stderr.String(), "no space left on device"); n != 1 {
 		t.Errorf("got %d warnings, want 1: %s", n, r.stderr)
 	}

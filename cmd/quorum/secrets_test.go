@@ -41,9 +41,7 @@ func newSecretFixture(t *testing.T) *secretFixture {
 	for i := range 3 {
 		node := testserver.Redis(t, testserver.RedisConfig("requirepass '"+secret+"'"))
 		s.dsns = append(s.dsns, fmt.Sprintf("redis://%s@%s?name=%c", url.UserPassword("", secret), node.Addr, 'a'+i))
-		c := redis.NewClient(&redis.Options{Addr: node.Addr, Password: secret})
-		t.Cleanup(func() { _ = c.Close() })
-		s.clients = append(s.clients, c)
+		s.clients = append(s.clients, redisClient(t, node, secret))
 	}
 	return s
 }
@@ -124,21 +122,18 @@ func TestCLIOutputContainsNoSecrets(t *testing.T) {
 	s.run(wrong, "doctor")
 	s.run("", "status", "--store", set)
 	s.run("", "run", "--try", "--stores-file", file, "key", "--", "true")
-	text, err := os.ReadFile(log)
-	if err != nil || !strings.Contains(string(text), "lock lost") {
-		t.Errorf("the log does not record the loss: %v\n%s", err, text)
-	}
-	fmt.Fprintf(&s.output, "%s", text)
+	fmt.Fprint(&s.output, awaitLog(t, log, "lock lost"))
 	s.check()
 }
 
 // arguments collects the arguments of a process and its descendants.
 func (s *secretFixture) arguments(pid int) {
 	s.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	if err != nil || len(text) == 0 {
-		s.t.Fatalf("process %d has no arguments: %v", pid, err)
-	}
+	var text []byte
+	eventually(s.t, time.Minute, fmt.Sprint("the arguments of process ", pid), func() bool { // they are empty during exec
+		text, _ = os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		return len(text) > 0
+	})
 	fmt.Fprintf(&s.output, "%q\n", text)
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, thread := range threads {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -63,21 +62,8 @@ func TestDifferentDatabaseOrPrefixIsAMismatch(t *testing.T) {
 
 func TestLocalStoreRequiresHomeDirectory(t *testing.T) {
 	testserver.RequireRoot(t)
-	open := filepath.Join(t.TempDir(), "quorum")
-	text, err := os.ReadFile(binary)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(open, text, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for dir := filepath.Dir(open); dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, id := range []uint32{54321, 65534} { // the second is nobody, whose home does not exist
-		cmd := exec.CommandContext(testContext(t), open, "run", "key", "--", "true")
+		cmd := testserver.Command(t, binary, "run", "key", "--", "true")
 		cmd.Dir = "/"
 		cmd.Env = []string{"HOME=" + t.TempDir(), "USER=somebody", "PATH=" + os.Getenv("PATH")}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: id, Gid: id}}
@@ -93,6 +79,8 @@ func TestRoutineRestartWritesNothingToCronMail(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
 	across := hold(t, set, "across")
 	ending := hold(t, set, "ending")
+	awaitVotes(t, set, "across")
+	awaitVotes(t, set, "ending")
 	nodes[0].Stop()
 	ending.stillHolds()
 	during := run(t, set, "run", "during", "--", "true").expect(0)
@@ -101,7 +89,7 @@ func TestRoutineRestartWritesNothingToCronMail(t *testing.T) {
 	across.stillHolds()
 	for _, r := range []*running{across, ending, during, after} {
 		if text := r.stderr.String(); text != "" {
-			t.Errorf("quorum %s wrote %q", strings.Join(r.Args[1:], " "), text)
+			t.Errorf("quorum %s wrote %q", r.arguments(), text)
 		}
 	}
 }

@@ -80,18 +80,21 @@ func TestSignalDuringAcquisitionLeaksNoLockOrProcess(t *testing.T) {
 	}
 	defer locks.Close(t.Context())
 	random := rand.New(rand.NewPCG(47, 0))
-	marks := t.TempDir()
+	// The command prints its process ID and then blocks. A shell could miss the signal as it executes a program.
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	started, done := 0, 0
 	wait := 50 * time.Millisecond // adapts, so that the command is started in about half of the rounds
 	// A slow machine needs more rounds until the delay has adapted.
 	adapting := func() bool { return (started == 0 || started == done) && done < 40 }
 	for ; (done < rounds && time.Now().Before(limit) || adapting()) && !t.Failed(); done++ {
-		mark := filepath.Join(marks, fmt.Sprint(done))
 		mine, err := locks.Acquire(t.Context(), "key", quorum.Wait(time.Minute)) // the release may continue in the background
 		if err != nil {
 			t.Fatalf("round %d: the lock was not released: %v", done, err)
 		}
-		waiter := begin(t, set, "run", "key", "--", "sh", "-c", "echo $$ >"+mark+"; exec sleep 1000")
+		waiter := begin(t, set, "run", "key", "--", "cat", "/proc/self/stat", fifo)
 		time.Sleep(time.Duration(random.Int64N(int64(30 * time.Millisecond))))
 		if err := mine.Release(t.Context()); err != nil {
 			t.Fatal(err)
@@ -102,16 +105,15 @@ func TestSignalDuringAcquisitionLeaksNoLockOrProcess(t *testing.T) {
 		if waiter.code != 130 {
 			t.Errorf("round %d: code %d, want 130\n%s", done, waiter.code, waiter.stderr)
 		}
-		text, err := os.ReadFile(mark)
-		if err != nil {
+		var pid int
+		if _, err := fmt.Sscan(waiter.stdout.String(), &pid); err != nil {
 			wait += wait / 5
 			continue
 		}
 		wait -= wait / 5
 		started++
-		if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && alive(pid) {
+		if alive(pid) {
 			t.Errorf("round %d: the command outlived quorum", done)
-			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
 	t.Logf("%d rounds, the child started in %d", done, started)

@@ -5,7 +5,6 @@ package main
 import (
 	"encoding/json"
 	"io"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,7 +21,7 @@ import (
 // expectScreen runs quorum on a terminal and checks that its output matches all patterns.
 func expectScreen(t *testing.T, set string, args []string, patterns ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(testContext(t), binary, args...)
+	cmd := testserver.Command(t, binary, args...)
 	cmd.Env = environment(set, args...)
 	terminal, err := pty.Start(cmd)
 	if err != nil {

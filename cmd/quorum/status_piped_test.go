@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +40,7 @@ func TestScriptsThatParseReleasedOutputStillWork(t *testing.T) {
 	expect := func(set string, want ...string) {
 		t.Helper()
 		for _, program := range []string{testserver.LatestRelease.Command(t), binary} {
-			script := exec.CommandContext(testContext(t), "sh", "-c", monitoringScript)
+			script := testserver.Command(t, "sh", "-c", monitoringScript)
 			script.Env = append(os.Environ(), "QUORUM="+program, "QUORUM_STORES="+set)
 			out, err := script.Output()
 			if got := strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", "|"); err != nil || got != strings.Join(want, "|") {
@@ -59,7 +58,7 @@ func TestScriptsThatParseReleasedOutputStillWork(t *testing.T) {
 		"job: free", keyColumns, "a free|b free|c free", tick, "no lock is held")
 
 	hold(t, set, "job", "--label", "nightly")
-	eventually(t, time.Minute, "all votes", func() bool { return strings.Contains(run(t, set, "list").stdout.String(), "3 of 3") })
+	awaitVotes(t, set, "job")
 	nodes[0].RestartEmpty()
 	expect(set, "verdict: locks are given: 2 of 3 stores can vote|a quarantined|b up|c up|held: 1|spare: 0",
 		"job: held", keyColumns, "a in quarantine|b nightly|c nightly", tick, listColumns, "job exclusive 2 of 3")

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,7 +29,8 @@ import (
 
 func TestStatusWithoutAKeyReportsQuorumAvailability(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
-	holder := hold(t, set, "job", "--label", "the night job")
+	hold(t, set, "job", "--label", "the night job")
+	awaitVotes(t, set, "job")
 	run(t, set, "status").expect(0).output("locks are given: 3 of 3 stores can vote", "a  votes", "1 lock is held: see quorum list")
 	run(t, set, "list").expect(0).output("NAME", "job", "the night job", "exclusive", "3 of 3")
 
@@ -50,8 +50,6 @@ func TestStatusWithoutAKeyReportsQuorumAvailability(t *testing.T) {
 	one := fmt.Sprintf("redis://%s/0?name=c", nodes[2].Addr)
 	run(t, one, "status").expect(78).output("no locks are given", "c  serves another set")
 	run(t, one, "list").expect(78).output("no lock was found", "configuration mismatch")
-	_ = holder.Process.Kill()
-	holder.wait()
 }
 
 func TestStatusShowsRemainingQuarantine(t *testing.T) {
@@ -73,7 +71,8 @@ func TestStatusDistinguishesMismatchFromOutage(t *testing.T) {
 
 func TestStatusShowsHolderAndUnreachableStores(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
-	holder := hold(t, set, "key", "--label", "the night job")
+	hold(t, set, "key", "--label", "the night job")
+	awaitVotes(t, set, "key")
 	nodes[1].Stop()
 	r := run(t, set, "status", "key").expect(75)
 	for _, part := range []string{"key: held", "the night job", " pid ", "no answer"} {
@@ -100,8 +99,6 @@ func TestStatusShowsHolderAndUnreachableStores(t *testing.T) {
 	if holders != 2 {
 		t.Errorf("%d stores report a holder, want 2", holders)
 	}
-	_ = holder.Process.Kill()
-	holder.wait()
 }
 
 // This test performs a rolling restart while a lock is held. Each server must vote again before
@@ -110,6 +107,7 @@ func TestStatusReportsQuarantine(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 3, recoveryFlag)
 	hold(t, set, "held", shortLeases...)
+	awaitVotes(t, set, "held", recoveryFlag)
 	nodes[0].Restart()
 	r := run(t, set, "status", recoveryFlag, "held").expect(75)
 	r.output("in quarantine for ", "no other store may fail or be restarted now")
@@ -247,11 +245,16 @@ func awaitSpare(t *testing.T, set string) {
 	eventually(t, 5*time.Minute, "a spare store", func() bool { return run(t, set, "status", recoveryFlag, "--spare", "1").code == 0 })
 }
 
+// redisClient returns a client whose timeouts outlast a stall.
+func redisClient(t *testing.T, node *testserver.RedisNode, password string) *redis.Client {
+	client := redis.NewClient(&redis.Options{Addr: node.Addr, Password: password, DialTimeout: time.Minute, ReadTimeout: time.Minute})
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
 func configureRedis(t *testing.T, node *testserver.RedisNode, command ...any) {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: node.Addr, ReadTimeout: time.Minute})
-	defer client.Close()
-	if err := client.Do(t.Context(), command...).Err(); err != nil {
+	if err := redisClient(t, node, "").Do(t.Context(), command...).Err(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -338,7 +341,7 @@ func TestOlderClientRestoresValuesDespiteRecoveryRecord(t *testing.T) {
 	}
 	nodes[1].RestartEmpty()
 	nodes[2].RestartEmpty()
-	old := exec.CommandContext(t.Context(), testserver.SecondRelease.Command(t), "run", recoveryFlag, "--ttl="+shortTTL.String(), "--wait=1m", "--once=tick", "job-0", "--", "false")
+	old := testserver.Command(t, testserver.SecondRelease.Command(t), "run", recoveryFlag, "--ttl="+shortTTL.String(), "--wait=1m", "--once=tick", "job-0", "--", "false")
 	old.Env = append(os.Environ(), "QUORUM_STORES="+set)
 	if out, err := old.CombinedOutput(); err != nil {
 		t.Errorf("the released client did not skip the job: %v\n%s", err, out)
@@ -354,9 +357,9 @@ func TestSpareRequiresThatHeldLocksSurvive(t *testing.T) {
 	useLongTTL(t)
 	nodes, set := newRedisSet(t, 3)
 	hold(t, set, "held")
+	awaitVotes(t, set, "held")
 	run(t, set, "status", "--spare", "1", "free").expect(0)
-	client := redis.NewClient(&redis.Options{Addr: nodes[0].Addr})
-	defer client.Close()
+	client := redisClient(t, nodes[0], "")
 	eventually(t, time.Minute, "the missing vote to be reported", func() bool {
 		for _, key := range client.Keys(t.Context(), "*held*").Val() {
 			client.Del(t.Context(), key)

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -61,17 +60,12 @@ func TestTopFollowsMembershipChange(t *testing.T) {
 	t.Parallel()
 	all := directories(t, "a", "b", "c", "d")
 	file := filepath.Join(t.TempDir(), "stores")
-	write := func(dsns []string) {
-		if err := os.WriteFile(file, []byte(strings.Join(dsns, "\n")), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write(all[:3])
+	putLines(t, file, all[:3]...)
 	run(t, "", shortJob("--stores-file", file, "key")...).expect(0)
 	r := begin(t, "", "top", "--interval", "200ms", "--stores-file", file, "--max-ttl", shortTTL.String())
 	eventually(t, time.Minute, "the old stores", func() bool { return strings.Contains(r.stdout.String(), "3 of 3 stores can vote") })
 	run(t, "", append(append([]string{"change", "--stores-file", file, "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", all...)...), "done")...).expect(0)
-	write(all)
+	putLines(t, file, all...)
 	eventually(t, time.Minute, "the new stores", func() bool { return strings.Contains(r.stdout.String(), "4 of 4 stores can vote") })
 	r.signal(syscall.SIGTERM)
 	r.expect(0)

@@ -31,12 +31,13 @@ func buildCommand(t *testing.T) string {
 	return binary
 }
 
-// browser starts Chromium for the duration of the test.
+// browser starts Chromium for the duration of the test. Its profile is not in t.TempDir, because its
+// child processes can outlive it. chromedp kills them before it removes a profile that it created.
 func browser(t *testing.T) context.Context {
 	t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(testserver.Require(t, "chromium")), chromedp.Flag("no-sandbox", os.Geteuid() == 0),
-		chromedp.DisableGPU, chromedp.UserDataDir(t.TempDir()),
+		chromedp.DisableGPU,
 		chromedp.Flag("disable-background-networking", true), chromedp.WindowSize(1500, 1000), chromedp.WSURLReadTimeout(time.Minute))
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(cancel)

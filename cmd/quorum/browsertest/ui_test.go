@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ var pictures = flag.String("pictures", "", "directory in which to save screensho
 // start runs quorum for the duration of the test and returns its first line of output.
 func start(t *testing.T, binary string, env []string, args ...string) string {
 	t.Helper()
-	cmd := exec.Command(binary, args...)
+	cmd := testserver.Command(t, binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
@@ -33,10 +32,7 @@ func start(t *testing.T, binary string, env []string, args ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Signal(os.Interrupt)
-		_ = cmd.Wait()
-	})
+	t.Cleanup(func() { _ = cmd.Wait() }) // the process is killed when the test's context is canceled
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
 		t.Fatalf("quorum %s: %v", strings.Join(args, " "), err)
@@ -57,7 +53,7 @@ func TestUIShowsStoreAndLockState(t *testing.T) {
 	env := []string{stores, "QUORUM_CALL_LIMIT=10s"} // a loaded machine may exceed the default
 	do := func(args ...string) {
 		t.Helper()
-		cmd := exec.Command(binary, args...)
+		cmd := testserver.Command(t, binary, args...)
 		cmd.Env = append(os.Environ(), env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("quorum %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -84,7 +80,11 @@ func TestUIShowsStoreAndLockState(t *testing.T) {
 		start(t, binary, env, "run", "--order", "all-at-once", "--label", label, key, "--", "sh", "-c", "echo started; exec sleep 1000")
 	}
 	waitForText(t, ctx, "3 locks are held", name, label)
-	if err := chromedp.Do(ctx, chromedp.Focus(chromedp.CSS("summary")), chromedp.KeyEvent(kb.Enter)); err != nil {
+	// A redraw replaces the element, so it must be found and focused in one step.
+	if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.querySelector("summary").focus(), true`)); err != nil {
+		t.Fatal(err)
+	}
+	if err := chromedp.Do(ctx, chromedp.KeyEvent(kb.Enter)); err != nil {
 		t.Fatal(err)
 	}
 	waitForText(t, ctx, "Quorum: 3 votes, 2 required", "✓ granted", "token ")

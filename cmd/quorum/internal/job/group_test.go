@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 // TestMain makes the test binary act as the processes of a job, on a system that cannot adopt orphans.
@@ -96,13 +97,13 @@ func TestJobIsStoppedByItsProcessGroup(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "pids")
 			// The relay inherits a helper. The job leaves an orphan with an empty environment.
 			script := `echo $HELPER $PPID $HOLDER $$ $(env -i /bin/sleep 1000 >/dev/null & echo $!) >` + file + `; exec sleep 1000`
-			relay := exec.Command("/bin/sh", "-c", `sleep 1000 & HELPER=$! exec "$0" relay "$1"`, program, script)
+			relay := testserver.Command(t, "/bin/sh", "-c", `sleep 1000 & HELPER=$! exec "$0" relay "$1"`, program, script)
 			relay.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 			if err := relay.Start(); err != nil {
 				t.Fatal(err)
 			}
 			var pids []int
-			defer func() {
+			defer func() { // testserver.Command kills descendants only on Linux
 				_ = syscall.Kill(-relay.Process.Pid, syscall.SIGKILL)
 				if t.Failed() && len(pids) > 1 {
 					_ = syscall.Kill(-pids[1], syscall.SIGKILL)

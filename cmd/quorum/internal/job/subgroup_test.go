@@ -4,12 +4,13 @@ package job
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 // A nested quorum run creates a process group for its own job, as timeout(1) does. An orphan in that
@@ -21,14 +22,13 @@ func TestNestedJobIsStoppedByItsProcessGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "pids")
-	relay := exec.Command(program, "relay", `OUTER=$HOLDER exec "$PROGRAM" relay "$INNER"`)
+	relay := testserver.Command(t, program, "relay", `OUTER=$HOLDER exec "$PROGRAM" relay "$INNER"`)
 	relay.Env = append(os.Environ(), "PROGRAM="+program,
 		`INNER=trap '' TERM; echo $OUTER $(sleep 1000 >/dev/null & echo $!) >`+file+`; trap - TERM; exec sleep 1000`)
 	relay.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := relay.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer relay.Process.Kill()
 	var words []string
 	await(t, "the job to start", func() bool {
 		text, _ := os.ReadFile(file)
