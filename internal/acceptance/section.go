@@ -30,7 +30,7 @@ type Section struct {
 	connected chan struct{} // closed when all clients have connected
 	turns     Turns
 
-	// queued, if set, returns the length of the shortest queue among the stores. Each holder is
+	// queued, if set, returns the length of the queue in a majority of the stores. Each holder is
 	// then kept in the section until all other clients are waiting.
 	queued func() int
 }

@@ -6,10 +6,10 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"math"
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +30,8 @@ type Soak struct {
 	// Trouble runs concurrently with the workers and may stop and restart servers; entered returns the number
 	// of entries so far.
 	Trouble func(entered func() int)
+	// Paced makes each holder keep the lock until all other workers are queued.
+	Paced bool
 }
 
 // Worker reports whether this is a child process of a soak, which must not start servers.
@@ -49,17 +51,16 @@ func (s Soak) Run(t *testing.T) Turns {
 		s.work(t)
 		return Turns{}
 	}
-	turns := s.run(t, false)
+	turns := s.run(t)
 	turns.repeatPaced = func(t *testing.T) Turns {
-		s.Trouble = nil
-		return s.run(t, true)
+		s.Trouble, s.Paced = nil, true
+		return s.run(t)
 	}
 	return turns
 }
 
-// run starts the processes and waits for them. If paced is set, each holder keeps the lock until
-// all other workers are queued.
-func (s Soak) run(t *testing.T, paced bool) Turns {
+// run starts the processes and waits for them.
+func (s Soak) run(t *testing.T) Turns {
 	set, err := s.Open(t.Context(), s.DSNs)
 	if err != nil {
 		t.Fatal(err)
@@ -71,8 +72,8 @@ func (s Soak) run(t *testing.T, paced bool) Turns {
 	defer func() { _ = l.Close(context.WithoutCancel(t.Context())) }()
 	Initialize(t, l)
 	section := &Section{}
-	if paced {
-		section.queued = func() int { return shortestQueue(t.Context(), l, "job") }
+	if s.Paced {
+		section.queued = func() int { return majorityQueue(t.Context(), l, "job") }
 	}
 	path := section.listen(t, s.Processes*s.Workers)
 	var wait sync.WaitGroup
@@ -93,17 +94,19 @@ func (s Soak) run(t *testing.T, paced bool) Turns {
 	return section.Turns()
 }
 
-// shortestQueue returns the lowest number of waiters for key that any store reports.
-func shortestQueue(ctx context.Context, l *quorum.Locker, key string) int {
+// majorityQueue returns the length that the queue for key reaches in a majority of the stores.
+// Waiters join the queues of the other stores only if one of that majority fails or is slow.
+func majorityQueue(ctx context.Context, l *quorum.Locker, key string) int {
 	status, err := l.Inspect(ctx, key)
 	if err != nil {
 		return 0
 	}
-	n := math.MaxInt
+	var lengths []int
 	for _, store := range status.Stores {
-		n = min(n, store.State.Waiting)
+		lengths = append(lengths, store.State.Waiting)
 	}
-	return n
+	slices.Sort(lengths)
+	return lengths[(len(lengths)-1)/2]
 }
 
 // work runs the workers of one process.

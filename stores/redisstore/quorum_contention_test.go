@@ -50,7 +50,9 @@ func TestFairnessAcrossProcesses(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			soak := acceptance.Soak{
 				Processes: 4, Workers: row.workers, Rounds: row.rounds,
-				Options: []quorum.Option{quorum.TTL(30 * time.Second), quorum.MaxTTL(30 * time.Second), quorum.AskOrder(row.order)},
+				Options: []quorum.Option{
+					quorum.TTL(30 * time.Second), quorum.MaxTTL(30 * time.Second), quorum.CallLimit(10 * time.Second), quorum.AskOrder(row.order),
+				},
 				Open: func(_ context.Context, addrs []string) (*quorum.CombinedStore, error) {
 					return combine(t, addrs), nil
 				},
@@ -195,6 +197,13 @@ func TestOneQueueEntryPerProcess(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	soak.Run(t)
+}
+
+// Each holder keeps the lock until all other processes are queued. The fairness tests of every
+// store fall back to such a run on a loaded machine, and only this test always makes one.
+func TestWaitersQueueInAMajorityOfTheStores(t *testing.T) {
+	soak, _ := together(t, acceptance.Soak{Processes: 3, Workers: 2, Rounds: 3, Paced: true})
 	soak.Run(t)
 }
 
