@@ -16,7 +16,9 @@ import (
 // The usual reason for a change is a dead machine, whose connections stay open but never respond.
 // Run with -v to see the duration of each command and the longest pause in acquisitions.
 func TestChangeWithAHungServerLosesNoLease(t *testing.T) {
-	const ttl = 3 * time.Second // too short to share the CPU with other tests, so nothing here is parallel
+	// With one server hung, the leases must survive a stall of any other. The API test
+	// TestHungStoreDoesNotDisturbAChange covers a TTL of 3 s in fake time.
+	const ttl = 10 * time.Second
 	command := buildCommand(t)
 	for _, row := range []struct {
 		name, to, step string

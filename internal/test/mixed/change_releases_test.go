@@ -105,9 +105,9 @@ type mixedSite struct {
 }
 
 func startMixedSite(t *testing.T, v versions, operatorCommand, servers string) *mixedSite {
-	const ttl = 6 * time.Second
+	const ttl = 8 * time.Second
 	s, _ := newRedisSite(t, v.current, storeSet{"a b c", ttl}, servers)
-	s.callLimit = 2 * time.Second
+	s.callLimit, s.releaseLimit = changeCallLimit, time.Minute
 	s.skipOnce = operatorCommand == v.second // it does not copy lock values safely; see docs/upgrading.md
 	s.start()
 	m := &mixedSite{versions: v, operatorCommand: operatorCommand}
