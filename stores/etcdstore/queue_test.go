@@ -265,7 +265,7 @@ func TestPollingRecoversLostNotifications(t *testing.T) {
 				return &acceptance.LossyWatch{Store: store(t, clientOf(t, clientv3.Config{Endpoints: []string{addr}}))}
 			}
 			locker := func(s quorum.Store) *quorum.Locker {
-				l, err := quorum.New(s, quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second))
+				l, err := quorum.New(s, quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second), quorum.CallLimit(5*time.Second))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -293,7 +293,7 @@ func TestWaitingWriterPollsRarely(t *testing.T) {
 	node := testserver.Etcd(t)
 	w, c := wired(t, node)
 	locker := func(s quorum.Store) *quorum.Locker {
-		l, err := quorum.New(s)
+		l, err := quorum.New(s, quorum.CallLimit(10*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -325,9 +325,11 @@ func TestWaitingWriterPollsRarely(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	before, holder := join(first, 0), join(third, 1)
-	last := join(waiter, 2)
-	release(before)
+	before := acceptance.Acquire(t, first, "job")
+	holder, last := join(third, 1), join(waiter, 2)
+	if err := before.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
 	acceptance.Poll(t, time.Minute, "the third client to acquire the lock", func() bool { return queued() == 1 })
 	w.take()
 	const seconds = 5

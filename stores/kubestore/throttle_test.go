@@ -28,6 +28,7 @@ func TestThrottledRequestsAreRepeatedOrDelayed(t *testing.T) {
 		})
 	}))
 	declareNew(t, s)
+	_ = s.Close() // disables background cleanup, whose requests would be counted
 	held := voteRequest("held", owner())
 	rejections.Store(2)
 	mustAcquire(t, s, held)

@@ -31,9 +31,11 @@ func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 	mustAcquire(t, s, r)
 	run(t, admin, "alter role app password 'n+w'")
 	rotate("postgres://app@" + node.Addr + "/postgres?password=n+w")
-	run(t, admin, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
+	// The store's background work may open a connection with the new password at any time.
+	ended := one[string](t, admin, `select string_agg(pid::text, ',') filter (where pg_terminate_backend(pid))
+		from pg_stat_activity where usename = 'app'`)
 	await(t, "the connections to end", func() bool {
-		return one[int](t, admin, "select count(*) from pg_stat_activity where usename = 'app'") == 0
+		return one[int](t, admin, "select count(*) from pg_stat_activity where pid in ("+ended+")") == 0
 	})
 	acceptance.AwaitRenewal(t, s, r)
 }
