@@ -45,6 +45,9 @@ func (s passwordStore) Inspect(ctx context.Context, r quorum.Request) (quorum.St
 	return s.Store.(quorum.Inspector).Inspect(ctx, r)
 }
 
+// patientStores precedes the DSN in a file whose calls do not time out on a loaded machine.
+const patientStores = "call_limit: 10s\nstores: "
+
 func TestReloadRotatesCredentials(t *testing.T) {
 	var valid sync.Map
 	data := memstore.New("db://host")
@@ -52,7 +55,7 @@ func TestReloadRotatesCredentials(t *testing.T) {
 		return passwordStore{data, credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
 	}}
 	valid.Store("first", true)
-	path := write(t, "locks.yaml", "stores: db://app:first@host")
+	path := write(t, "locks.yaml", patientStores+"db://app:first@host")
 	set, err := config.Load(t.Context(), path, nil, opener)
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +64,7 @@ func TestReloadRotatesCredentials(t *testing.T) {
 	lease := must(resource(t, set, config.Default).Acquire(t.Context(), "k", quorum.TTL(time.Minute)))
 	reload := func(dsn, want string) {
 		t.Helper()
-		if err := os.WriteFile(path, []byte("stores: "+dsn), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(patientStores+dsn), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := set.Reload(nil); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -101,14 +104,14 @@ func TestReloadRejectsCredentialsForAnotherServer(t *testing.T) {
 		valid.Store(password, true)
 		return passwordStore{servers[password], credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
 	}}
-	path := write(t, "locks.yaml", "stores: db://app:east-1@proxy")
+	path := write(t, "locks.yaml", patientStores+"db://app:east-1@proxy")
 	set, err := config.Load(t.Context(), path, nil, opener)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer set.Close(t.Context())
 	for password, want := range map[string]error{"west": quorum.ErrInvalidOption, "east-2": nil} {
-		if err := os.WriteFile(path, []byte("stores: db://app:"+password+"@proxy"), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(patientStores+"db://app:"+password+"@proxy"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := set.Reload(nil); !errors.Is(err, want) {

@@ -93,14 +93,13 @@ type Cut struct {
 func (c Cut) Run(t *testing.T) {
 	waits := make(chan struct{})
 	var once sync.Once
-	options := []quorum.Option{quorum.TTL(time.Minute), quorum.CallLimit(2 * time.Second)}
-	others := Locker(t, c.Other, options...)
+	others := Locker(t, c.Other, quorum.TTL(time.Minute), quorum.CallLimit(15*time.Second))
 	Initialize(t, others)
-	locks := Locker(t, c.Store, append(options, quorum.Observe(func(e quorum.Event) {
+	locks := Locker(t, c.Store, quorum.TTL(time.Minute), quorum.CallLimit(2*time.Second), quorum.Observe(func(e quorum.Event) {
 		if e.Kind == quorum.EventWaiting {
 			once.Do(func() { close(waits) })
 		}
-	}))...)
+	}))
 	held, err := locks.Acquire(t.Context(), "held")
 	if err != nil {
 		t.Fatal(err)

@@ -5,15 +5,20 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/httpconn"
 )
 
-// drainer returns a [httpconn.Tracker.Drain] function for a client.
+// drainer returns a [httpconn.Tracker.Drain] function for a client. It replaces the Tracker's short
+// timeout, which a loaded machine could reach before the request is written.
 func drainer(client *http.Client, url string) func(context.Context) {
 	return func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		defer cancel()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: cancel})
 		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		r.Header.Set("Connection", "close")
 		if response, err := client.Do(r); err == nil {

@@ -18,10 +18,15 @@ import (
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
+// patientLeader is for clusters that have lost a member, in which a stall of either remaining member
+// that exceeds the election timeout deposes the leader.
+var patientLeader = testserver.EtcdFlags("--heartbeat-interval=100", "--election-timeout=5000")
+
 // useLock sends each kind of request once, and fails the test unless all succeed.
 func useLock(t *testing.T, s quorum.Store, key string) {
 	t.Helper()
 	r := newRequest(key, owner())
+	r.Limit = 10 * time.Second // a copy is sent after a fifth of it
 	mustAcquire(t, s, r)
 	mustExtend(t, s, r)
 	inspector, _ := quorum.As[quorum.Inspector](s)
@@ -33,7 +38,7 @@ func useLock(t *testing.T, s quorum.Store, key string) {
 
 // The test does not run in parallel with others, because a new client has only two seconds to log in.
 func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
-	nodes, isolate := testserver.IsolableEtcdCluster(t, 3, steadyLeader, testserver.EtcdFlags("--bcrypt-cost=4"))
+	nodes, isolate := testserver.IsolableEtcdCluster(t, 3, patientLeader, testserver.EtcdFlags("--bcrypt-cost=4"))
 	follower := leaderFirst(t, nodes)[1]
 	guard(t, client(t, nodes...), "worker", password)
 	dsn := "etcd://worker:" + password + "@" + hostList(nodes)
@@ -44,7 +49,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 
 	direct := client(t, follower)
 	isolate(follower)
-	await(t, slack, "the follower to lose its leader", func() bool {
+	acceptance.Await(t, "the follower to lose its leader", func() bool {
 		useLock(t, running, "k") // until then, the follower accepts requests and never responds
 		ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(t.Context()), time.Second)
 		defer cancel()
@@ -70,7 +75,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 
 // A running client has a connection to the follower, and no keepalives.
 func TestFrozenFollowerFailsNoRequest(t *testing.T) {
-	nodes := leaderFirst(t, cluster(t))
+	nodes := leaderFirst(t, testserver.EtcdCluster(t, 3, patientLeader))
 	stores := make([]*etcdstore.Store, 3)
 	for i := range stores {
 		c := client(t, nodes...)

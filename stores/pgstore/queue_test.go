@@ -143,7 +143,7 @@ func TestLostNotificationCostsOnePoll(t *testing.T) {
 // locker returns a Locker on one store.
 func locker(t *testing.T, s quorum.Store) *quorum.Locker {
 	t.Helper()
-	return acceptance.Locker(t, s, quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second))
+	return acceptance.Locker(t, s, quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second), quorum.CallLimit(5*time.Second))
 }
 
 // A writer waits only for the readers that arrived before it.

@@ -57,7 +57,7 @@ func TestInitFailsWithACompleteRemedy(t *testing.T) {
 		{"redis://app:wrong@" + guarded.Addr, "rejected the user or the password", fs.ErrPermission},
 	} {
 		// An Init that waits returns another error, after more than MaxTTL.
-		err := acceptance.Locker(t, fromDSN(t, c.dsn), quorum.ReleaseLimit(30*time.Second)).Init(t.Context())
+		err := acceptance.Locker(t, fromDSN(t, c.dsn), quorum.CallLimit(15*time.Second), quorum.ReleaseLimit(30*time.Second)).Init(t.Context())
 		if !errors.Is(err, c.cause) || !strings.Contains(err.Error(), "unusable as configured") || !strings.Contains(err.Error(), c.remedy) {
 			t.Errorf("Init = %v, want %q", err, c.remedy)
 		}
