@@ -59,6 +59,9 @@ func (l *Lease) Park(now clock.Instant) {
 		return
 	}
 	l.startClocks(now)
+	if l.retryAt != Never && l.queue != nil {
+		l.q.attempt++ // the lease now polls the queues, and its rollback may leave tombstones for the failed attempt
+	}
 	l.retryAt = Never
 	l.settle(now)
 }
