@@ -186,6 +186,9 @@ func (l *Lease) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 func (l *Lease) Wake(now clock.Instant) {
 	l.expire(now)
 	l.q.Wake(now)
+	if l.inQueue() && l.q.overdue() != 0 {
+		l.updateWaitReason()
+	}
 	l.settle(now)
 }
 

@@ -221,11 +221,12 @@ func (q *Quorum) refusedByFirst(votes Set) bool {
 
 // waitReason returns why the lease is still waiting, based on each store's last response rather
 // than on calls in flight, because an unresponsive store nearly always has one. Until every store
-// has an outcome, it returns was.
+// has an outcome or has timed out, it returns was.
 func (q *Quorum) waitReason(was Failure) Failure {
-	unheard := q.membersWhere(func(m *member) bool { return m.outcome == NotAsked && (m.busy || m.want != wantNothing) })
-	contended := q.contended()
-	clear := q.membersWhere(func(m *member) bool { return m.outcome == Ready || m.outcome == Granted || m.outcome == NotAsked })
+	overdue := q.overdue()
+	unheard := q.membersWhere(func(m *member) bool { return m.outcome == NotAsked && (m.busy || m.want != wantNothing) }) &^ overdue
+	contended := q.contended() &^ overdue
+	clear := q.membersWhere(func(m *member) bool { return m.outcome == Ready || m.outcome == Granted || m.outcome == NotAsked }) &^ overdue
 	switch {
 	case q.phase != PhaseFailed || unheard != 0:
 		return was
@@ -235,6 +236,12 @@ func (q *Quorum) waitReason(was Failure) Failure {
 		return FailureHeld
 	}
 	return was
+}
+
+// overdue returns the stores whose call has timed out but has not returned. If a store ignores its
+// context, the call may never return.
+func (q *Quorum) overdue() Set {
+	return q.membersWhere(func(m *member) bool { return m.busy && m.timedOut })
 }
 
 // callInFlight returns the call that a response belongs to, and whether that call is in flight.
