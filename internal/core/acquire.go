@@ -57,7 +57,7 @@ func (q *Quorum) ask(now clock.Instant) {
 	rule := q.cfg.Rule
 	switch {
 	case q.refusedByFirst(v.usable) && q.cancelReason() == FailureHeld:
-		q.fail(now, FailureHeld)
+		q.concede(now)
 	case rule.Met(v.confirmed):
 		q.win(now)
 	case now >= q.deadline():
@@ -69,7 +69,7 @@ func (q *Quorum) ask(now clock.Instant) {
 	case rule.Met(v.usable):
 		q.confirm(now, v.usable&^v.confirmed)
 	case q.overruled(v.usable) && q.cancelReason() == FailureHeld:
-		q.fail(now, FailureHeld) // without waiting for the other stores
+		q.concede(now)
 	case v.open == 0 || !rule.Met(v.usable|v.open|v.twins):
 		if q.retryRejected(now, v.usable) {
 			return
@@ -84,6 +84,22 @@ func (q *Quorum) ask(now clock.Instant) {
 		}
 	case !q.turnsOnly:
 		q.askMore(now, v.usable)
+	}
+}
+
+// concede fails the attempt as contention without waiting for the other stores. If too many of them
+// failed their previous call, it first queries those, because the rejection may hide an outage.
+func (q *Quorum) concede(now clock.Instant) {
+	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notAsked })
+	doubtful := unheard & q.membersWhere(func(m *member) bool { return m.failing })
+	if doubtful == 0 || q.cfg.Rule.Met((q.mayGrant()|unheard)&^doubtful) {
+		q.fail(now, FailureHeld)
+		return
+	}
+	for i := range q.members {
+		if doubtful.Has(i) && q.members[i].vote == notAsked {
+			q.requestVote(now, i)
+		}
 	}
 }
 

@@ -276,6 +276,9 @@ func (l *Lease) finish(now clock.Instant, why End) {
 			l.lastFailure = FailureNone
 		}
 	}
+	if why == EndWaitLimit && l.q.turnStalled() {
+		l.lastFailure = FailureNoQuorum
+	}
 	l.q.Abandon(now)
 	l.stage, l.end, l.rollBackUntil = StageRollingBack, why, now.Add(rollBackGrace)
 }

@@ -219,6 +219,14 @@ func (q *Quorum) refusedByFirst(votes Set) bool {
 		q.membersWhere(func(m *member) bool { return m.vote == refused && m.outcome == Contended }) != 0
 }
 
+// turnStalled reports whether the attempt on a free lock lacks a quorum because a store has failed and
+// the stores that could replace it are slow.
+func (q *Quorum) turnStalled() bool {
+	failed := q.membersWhere(func(m *member) bool { return m.vote == refused || m.vote == unclear })
+	due := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp })
+	return q.phase == PhaseAsking && q.turnsOnly && q.contended() == 0 && failed&^q.mayGrant() != 0 && !q.cfg.Rule.Met(q.mayGrant()|due)
+}
+
 // waitReason returns why the lease is still waiting, based on each store's last response rather
 // than on calls in flight, because an unresponsive store nearly always has one. Until every store
 // has an outcome or has timed out, it returns was.
