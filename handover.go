@@ -11,9 +11,9 @@ import (
 
 // Marshal ends the lease in this process without notifying the stores, and returns the data that
 // another process needs to continue it with [Locker.Resume]. Until then, the lock stays held for
-// at most its TTL. A later Release of this lease is a no-op. Let calls of [Lease.Value] and
-// [Lease.SetValue] return first, because a call that is still in progress can replace a value that is
-// written after Resume.
+// at most its TTL. A later Release of this lease is a no-op. Marshal waits up to [ReleaseLimit]
+// for calls of [Lease.Value] and [Lease.SetValue] that are in progress. If they take longer, it returns
+// [ErrUnsupported] and the lease stays held.
 //
 // The result is a single line of text. Treat it as a secret, because anyone who has it can release
 // the lock. If the stores are local to this process, Marshal returns [ErrUnsupported] and the
@@ -25,6 +25,12 @@ func (l *Lease) Marshal() ([]byte, error) {
 	if l.backend().set.Limits().Reach <= ReachProcess {
 		return nil, l.opError("marshal", fmt.Errorf("%w: the stores are local to this process", ErrUnsupported))
 	}
+	// The resumed lease has the same token, so the stores could not fence off a write in progress.
+	limit := l.valueLimiter()
+	if _, err := limit.Enter(context.Background(), l.settings.releaseLimit, nil); err != nil {
+		return nil, l.opError("marshal", fmt.Errorf("%w: a read or write of the lock value is in progress", ErrUnsupported))
+	}
+	defer limit.Leave()
 	var h handover.Lease
 	var err error
 	l.d.Wake() // detect expiry first
