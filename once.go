@@ -282,9 +282,9 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 		time.AfterFunc(c.settings.releaseLimit, stop) // ends immediately
 	})
 	defer unlink()
-	for attempt := 1; ; attempt++ {
-		err := c.locker.onCurrentSet(lease.values, func(b *backend) error { return b.addTick(lease, c.tick) })
-		if err == nil {
+	for attempt, writer := 1, lease; ; attempt++ {
+		var err error
+		if writer, err = c.addTick(writer); err == nil {
 			return nil
 		}
 		if !errors.Is(err, ErrLost) {
@@ -305,15 +305,35 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	}
 }
 
-// addTick makes one attempt to record the tick as completed. Even if the record needs every store, it
-// is written to a quorum first, which usually keeps the tick from running again.
-func (b *backend) addTick(lease *Lease, tick string) error {
-	add := func(text string) string { return string(ticks.History(text).Add(tick)) }
-	_, _, err := b.useValue(lease.values, "once", lease.Key()+onceSuffix, lease, add, b.set.shape.IsQuorum)
-	if err == nil && !lease.excludesOthers() {
-		_, _, err = b.useValue(lease.values, "once", lease.Key()+onceSuffix, lease, add, b.everyValueStore)
+// addTick makes one attempt to record the tick as completed, and returns the lease for the next one.
+//
+// If the write outlasts the lease, a later holder's failed read may have left a newer version of the
+// history in a store or in a delayed request. Only a higher token outranks that version, so addTick then
+// acquires the lock again and repeats the write.
+func (c *onceCall) addTick(lease *Lease) (*Lease, error) {
+	ctx := lease.values
+	write := func() error {
+		_, _, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, lease, func(text string) string {
+			return string(ticks.History(text).Add(c.tick))
+		})
+		return err
 	}
-	return err
+	if err := write(); err != nil || lease.excludesOthers() {
+		return lease, err
+	}
+	attempt := *c.settings
+	attempt.wait = 0
+	next, err := c.locker.checkAndAcquire(ctx, c.key, &attempt, nil)
+	if err != nil {
+		return lease, err
+	}
+	lease = next
+	defer releaseUnused(ctx, lease)
+	lease.expectHeartbeat(0)
+	if err = write(); err == nil && !lease.excludesOthers() {
+		err = c.locker.backend().opError("once", c.key, ErrExpired)
+	}
+	return lease, err
 }
 
 // isRecorded reports whether enough stores have recorded the tick as completed.
