@@ -298,7 +298,7 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 			case <-c.locker.leases.Drained:
 			}
 		}
-		if c.locker.backend().isRecorded(lease, c.tick) {
+		if c.isRecorded(lease) {
 			return lease.Err() // if the lock was lost, the next holder may have run the job too
 		}
 		return errors.Join(ErrNotRemembered, err)
@@ -306,44 +306,52 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 }
 
 // addTick makes one attempt to record the tick as completed, and returns the lease for the next one.
-//
-// If the write outlasts the lease, a later holder's failed read may have left a newer version of the
-// history in a store or in a delayed request. Only a higher token outranks that version, so addTick then
-// acquires the lock again and repeats the write.
 func (c *onceCall) addTick(lease *Lease) (*Lease, error) {
-	ctx := lease.values
-	write := func() error {
-		_, _, err := c.locker.useValue(ctx, "once", c.key+onceSuffix, lease, func(text string) string {
-			return string(ticks.History(text).Add(c.tick))
-		})
-		return err
-	}
-	if err := write(); err != nil || lease.excludesOthers() {
+	if err := c.writeTick(lease); err != nil {
 		return lease, err
+	}
+	return c.confirm(lease)
+}
+
+func (c *onceCall) writeTick(lease *Lease) error {
+	_, _, err := c.locker.useValue(lease.values, "once", c.key+onceSuffix, lease, func(text string) string {
+		return string(ticks.History(text).Add(c.tick))
+	})
+	return err
+}
+
+// confirm makes sure that a record that a quorum has cannot be replaced. It returns the latest lease.
+//
+// If the lease has expired, a later holder's failed read may have left a newer version of the history
+// in a store or in a delayed request. Only a higher token outranks that version, so confirm then
+// acquires the lock again and repeats the write.
+func (c *onceCall) confirm(lease *Lease) (*Lease, error) {
+	if lease.excludesOthers() {
+		return lease, nil
 	}
 	attempt := *c.settings
 	attempt.wait = 0
-	next, err := c.locker.checkAndAcquire(ctx, c.key, &attempt, nil)
+	next, err := c.locker.checkAndAcquire(lease.values, c.key, &attempt, nil)
 	if err != nil {
 		return lease, err
 	}
-	lease = next
-	defer releaseUnused(ctx, lease)
-	lease.expectHeartbeat(0)
-	if err = write(); err == nil && !lease.excludesOthers() {
+	defer releaseUnused(lease.values, next)
+	next.expectHeartbeat(0)
+	if err = c.writeTick(next); err == nil && !next.excludesOthers() {
 		err = c.locker.backend().opError("once", c.key, ErrExpired)
 	}
-	return lease, err
+	return next, err
 }
 
-// isRecorded reports whether enough stores have recorded the tick as completed.
-func (b *backend) isRecorded(lease *Lease, tick string) bool {
-	hasTick := func(enough serverRule) bool {
-		u := b.newValueOperation(lease.Key()+onceSuffix, nil, nil, enough)
-		u.Register.ReadOn()
-		return u.Run(lease.values) == nil && u.Register.Settled() && ticks.History(u.Register.Value().Text).Has(tick)
+// isRecorded reports whether a quorum has recorded the tick as completed, and the record is confirmed.
+func (c *onceCall) isRecorded(lease *Lease) bool {
+	u := c.locker.backend().newValueOperation(c.key+onceSuffix, nil, nil)
+	u.Register.ReadOn()
+	if u.Run(lease.values) != nil || !u.Register.Settled() || !ticks.History(u.Register.Value().Text).Has(c.tick) {
+		return false
 	}
-	return hasTick(b.set.shape.IsQuorum) && (lease.excludesOthers() || hasTick(b.everyValueStore))
+	_, err := c.confirm(lease)
+	return err == nil
 }
 
 // Ticks returns the completed ticks in the history of a [Locker.Once] job, most recent first.
