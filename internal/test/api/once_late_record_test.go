@@ -26,9 +26,7 @@ func TestFailedReadOfALaterHolderDoesNotEraseARecordedTick(t *testing.T) {
 			firstLinks[2].down.Store(true)
 			return job(ctx, lease)
 		}, quorum.NoRenew())
-		if errors.Is(err, quorum.ErrNotRemembered) {
-			return // the tick was not reported as recorded
-		} else if err != nil {
+		if err != nil {
 			t.Fatal(err)
 		}
 
