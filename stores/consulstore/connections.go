@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -70,8 +71,9 @@ func (s *Store) listKeys(ctx context.Context, prefix, separator string) (keys []
 		return nil, err
 	}
 	err = s.do(ctx, func() (err error) {
-		keys, _, err = s.client.KV().Keys(prefix, separator, s.query(ctx))
-		return err
+		var meta *api.QueryMeta
+		keys, meta, err = s.client.KV().Keys(prefix, separator, s.query(ctx))
+		return checkListing(meta, err)
 	})
 	return keys, err
 }
@@ -82,10 +84,20 @@ func (s *Store) listPairs(ctx context.Context, prefix string) (pairs api.KVPairs
 		return nil, err
 	}
 	err = s.do(ctx, func() (err error) {
-		pairs, _, err = s.client.KV().List(prefix, s.query(ctx))
-		return err
+		var meta *api.QueryMeta
+		pairs, meta, err = s.client.KV().List(prefix, s.query(ctx))
+		return checkListing(meta, err)
 	})
 	return pairs, err
+}
+
+// checkListing returns the error of a listing. Consul omits the keys that the ACL token may not read
+// without an error, so checkListing returns the one that a read of such a key would get.
+func checkListing(meta *api.QueryMeta, err error) error {
+	if err == nil && meta.ResultsFilteredByACLs {
+		return api.StatusError{Code: http.StatusForbidden, Body: "Permission denied: the server omitted keys from a listing"}
+	}
+	return err
 }
 
 // sleep waits until d has passed or ctx is done.

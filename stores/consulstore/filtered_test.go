@@ -4,11 +4,14 @@ import (
 	"errors"
 	"io/fs"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
 // Consul omits the keys that a token may not read instead of rejecting the read, so a rotation to such a
@@ -35,4 +38,65 @@ func TestTokenWithoutKeyPermissionIsNotDataLoss(t *testing.T) {
 	mustExtend(t, s, r)
 	_, err := store(t, tokenClient(t, node, good)).Acquire(t.Context(), longRequest("other"))
 	wantOutcome(t, err, quorum.OutcomeGranted)
+}
+
+// rotating returns a new store, and a function that makes the next n requests whose path contains match
+// use a token without the key rule.
+func rotating(t *testing.T) (s *consulstore.Store, filterNext func(n int64, match string)) {
+	node := testserver.Consul(t, testserver.ConsulTokens(management))
+	good, bad := restrictedToken(t, node, "quorum", "nothing"), restrictedToken(t, node, "quorum", "keys")
+	var path atomic.Pointer[string]
+	var left atomic.Int64
+	s = intercepted(t, node, func(r *http.Request) (*http.Response, error) {
+		r.Header.Set("X-Consul-Token", good)
+		if match := path.Load(); match != nil && strings.Contains(r.URL.Path, *match) && left.Add(-1) >= 0 {
+			r.Header.Set("X-Consul-Token", bad)
+		}
+		return nil, nil
+	})
+	return s, func(n int64, match string) {
+		path.Store(&match)
+		left.Store(n)
+	}
+}
+
+func TestFilteredResponsesAreNotTakenForMissingKeys(t *testing.T) {
+	t.Parallel()
+	s, filterNext := rotating(t)
+	declareNew(t, s)
+	r := longRequest("k")
+	r.Limit = time.Minute
+	token := mustAcquire(t, s, r).Token
+	if _, _, err := s.SwapValue(t.Context(), r, "", "x"); err != nil {
+		t.Fatal(err)
+	}
+	// A recovering store takes its tokens and values from these listings, so they must be complete or fail.
+	t.Run("listings", func(t *testing.T) {
+		filterNext(1, "/kv/quorum/:name")
+		if highest, err := s.HighestCounter(t.Context(), r); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("HighestCounter = %d, %v after the token %d; want a permission error", highest, err, token)
+		}
+		filterNext(1, "/kv/quorum/:value")
+		if page, err := s.ListValues(t.Context(), r, ""); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("ListValues = %q, %v; want a permission error", page.Names, err)
+		}
+		filterNext(1, "/kv/quorum/:name")
+		if page, err := s.List(t.Context(), r, ""); !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("List = %q, %v; want a permission error", page.Names, err)
+		}
+	})
+	t.Run("a read is repeated if the permission returns", func(t *testing.T) {
+		filterNext(1, "/txn")
+		if state, err := s.Inspect(t.Context(), r); err != nil || len(state.Holders) != 1 {
+			t.Errorf("Inspect = %d holders, %v; want 1 holder", len(state.Holders), err)
+		}
+	})
+	t.Run("a read that stays filtered fails", func(t *testing.T) {
+		filterNext(10, "/txn") // a read without a limit would outlast these and succeed
+		if _, err := s.Inspect(t.Context(), r); err == nil {
+			t.Error("Inspect succeeded, want an error")
+		}
+	})
+	filterNext(0, "")
+	mustAcquire(t, s, longRequest("other")) // the store is not quarantined
 }

@@ -136,11 +136,7 @@ func (s *Store) execute(ctx context.Context, txns ...*txn) error {
 // status distinguishes a rate limit, which had no effect, from the failure of a proxy.
 func (s *Store) send(ctx context.Context, kind txnKind, ops api.TxnOps) (applied bool, response *api.TxnResponse, err error) {
 	if kind == readTxn { // a raw request cannot ask for a consistent read
-		applied, response, _, err = s.client.Txn().Txn(ops, s.query(ctx))
-		if err == nil && applied && len(response.Results) == 0 {
-			err = s.checkReadable(ctx)
-		}
-		return applied, response, err
+		return s.sendRead(ctx, ops)
 	}
 	response = new(api.TxnResponse)
 	_, err = s.client.Raw().Write("/v1/txn", ops, response, s.writeOptions(ctx))
@@ -150,19 +146,22 @@ func (s *Store) send(ctx context.Context, kind txnKind, ops api.TxnOps) (applied
 	return err == nil, response, err
 }
 
-// checkReadable fails if the ACL token may not read the record. A read omits such keys without an error,
-// which would look like data loss, whereas a comparison is denied.
-func (s *Store) checkReadable(ctx context.Context) error {
-	_, response, _, err := s.client.Txn().Txn(api.TxnOps{s.checkIndex(recordKey, 1)}, s.query(ctx))
-	if err != nil {
-		return err
-	}
-	for _, e := range response.Errors {
-		if err := errors.New(e.What); denied(err) {
-			return err
+// sendRead executes a transaction without writes. Consul omits the keys that the ACL token may not read,
+// which would look like data loss. An empty result therefore counts only if the record is also missing in
+// a read of that key alone, which Consul would deny. Every read includes the record, so if it exists, it
+// was created or became readable in between, and the transaction is repeated.
+func (s *Store) sendRead(ctx context.Context, ops api.TxnOps) (bool, *api.TxnResponse, error) {
+	for range maxTries {
+		applied, response, _, err := s.client.Txn().Txn(ops, s.query(ctx))
+		if err != nil || !applied || len(response.Results) > 0 {
+			return applied, response, err
+		}
+		if record, _, err := s.client.KV().Get(s.prefix+recordKey, s.query(ctx)); err != nil || record == nil {
+			return applied, response, err
 		}
 	}
-	return nil
+	return false, nil, fmt.Errorf("the key %s exists, but transactions do not return it; "+
+		"check that all requests use an ACL token with policy write on key_prefix %q", s.prefix+recordKey, s.prefix)
 }
 
 // merged is one Consul transaction.
