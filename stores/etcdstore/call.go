@@ -30,6 +30,7 @@ type call struct {
 	released      *plan // the release, if it has committed and the call continues
 	maybeReleased *plan // the release, if a stray copy may have committed
 	maybeRaised   bool  // a stray copy of the raise may have committed
+	announcedAt   int64 // the revision that the call's latest announcement of a move wrote; see move.go
 }
 
 // run executes the call and returns its decision.
@@ -72,7 +73,13 @@ func (c *call) decideAndCommit(ctx context.Context) (_ *plan, err error) {
 			snap = nil
 			continue
 		}
-		c.cancelDelayedMove(p)
+		if c.mustAnnounce(p) {
+			if snap, err = c.announceMove(ctx, p); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		c.cancelMoves(p)
 		if p.writesNothing() || c.joined && p.joins() {
 			return p, nil
 		}
@@ -268,7 +275,7 @@ func (c *call) obtainLeases(ctx context.Context, p *plan) (l planLeases, err err
 
 // voteLease returns a lease for a vote that has none, or whose lease is too short. The second case
 // needs a newly granted lease, because the call's only renewal goes to the old lease to prove that
-// the vote had not expired.
+// the vote had not expired, and because the lease must be younger than the move's announcement.
 func (c *call) voteLease(ctx context.Context, p *plan) (lease, error) {
 	if p.oldLease == 0 {
 		if l, ok := c.leases.takeSpare(p.seconds, time.Now()); ok {

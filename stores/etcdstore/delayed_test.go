@@ -3,9 +3,9 @@ package etcdstore_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,12 +17,15 @@ import (
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
-// delayedWrites is a store whose writes can be held back, as by a cluster that is changing its leader.
+// delayedWrites is a store whose moves of a vote to a new lease can be held back, as by a cluster that is changing its leader.
 type delayedWrites struct {
 	*etcdstore.Store
 	direct  *clientv3.Client
 	holding atomic.Bool
 	first   atomic.Pointer[etcdserverpb.TxnRequest]
+	target  atomic.Int64           // the last lease that was granted while holding
+	before  atomic.Pointer[func()] // runs once, before the next transaction on a lock
+	granted atomic.Pointer[func()] // runs once, after the next lease has been granted
 }
 
 func newDelayedWrites(t *testing.T, nodes []*testserver.EtcdNode) *delayedWrites {
@@ -35,9 +38,26 @@ func newDelayedWrites(t *testing.T, nodes []*testserver.EtcdNode) *delayedWrites
 }
 
 func (d *delayedWrites) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if grant, ok := reply.(*etcdserverpb.LeaseGrantResponse); ok && d.holding.Load() {
+		err := invoke(ctx, method, req, reply, cc, opts...)
+		d.target.Store(grant.ID)
+		if f := d.granted.Swap(nil); f != nil {
+			(*f)()
+		}
+		return err
+	}
 	txn, _ := req.(*etcdserverpb.TxnRequest)
-	writes := func(op *etcdserverpb.RequestOp) bool { return op.GetRequestRange() == nil }
-	if d.holding.Load() && slices.ContainsFunc(txn.GetSuccess(), writes) && !sweeps(txn) {
+	moves := func(op *etcdserverpb.RequestOp) bool {
+		id := op.GetRequestPut().GetLease()
+		return id != 0 && id == d.target.Load()
+	}
+	onLock := func(c *etcdserverpb.Compare) bool { return strings.HasPrefix(string(c.Key), "quorum/name/") }
+	if !slices.ContainsFunc(txn.GetCompare(), onLock) || sweeps(txn) {
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+	if f := d.before.Swap(nil); f != nil {
+		(*f)()
+	} else if d.holding.Load() && slices.ContainsFunc(txn.GetSuccess(), moves) {
 		d.first.CompareAndSwap(nil, txn)
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
 	}
@@ -50,29 +70,6 @@ func (d *delayedWrites) deliver(t *testing.T) bool {
 	reply, err := etcdserverpb.NewKVClient(d.direct.ActiveConnection()).Txn(t.Context(), d.first.Load())
 	must(t, err)
 	return reply.Succeeded
-}
-
-// An extension to a longer TTL moves the vote to a new lease. If its outcome is unknown, later renewals
-// keep only the old lease alive, so the vote would end early if it moved after them.
-func TestDelayedExtensionDoesNotShortenVote(t *testing.T) {
-	for _, mode := range []quorum.Mode{quorum.ModeExclusive, quorum.ModeShared} {
-		t.Run(mode.String(), func(t *testing.T) {
-			d := newDelayedWrites(t, []*testserver.EtcdNode{testserver.Etcd(t)})
-			declareNew(t, d.Store)
-			r := patient(mode)
-			r.TTL = maxTTL - time.Second
-			r.Floor = mustAcquire(t, d, r).Token
-			longer := r
-			longer.TTL = maxTTL
-			d.holding.Store(true)
-			wantOutcome(t, second(d.Extend(t.Context(), longer)), quorum.OutcomeUnknown)
-			d.holding.Store(false)
-			mustExtend(t, d, r)
-			if d.deliver(t) {
-				t.Error("the vote has moved to a lease that its last renewal did not extend")
-			}
-		})
-	}
 }
 
 func TestAppliedRaiseIsNotReportedAsRejected(t *testing.T) {

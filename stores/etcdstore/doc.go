@@ -52,7 +52,8 @@
 // lease of an earlier lock, and two otherwise. Extend and Release normally take one. They
 // take two if another process acquired or renewed the vote, as does a Release by a reader or after
 // the front of the queue has changed. A wrong prediction costs a third round trip, as does
-// a waiter that joins while a lock is held after a predicted acquisition.
+// a waiter that joins while a lock is held after a predicted acquisition. An Extend to a longer
+// TTL takes three, because it moves the vote to a new lease.
 //
 // Every acquisition updates the lock's token counter and renews a lease. Each lock needs its own
 // lease and keep-alive message, because renewing a shared lease would keep abandoned locks alive.

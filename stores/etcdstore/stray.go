@@ -61,15 +61,6 @@ func (p *plan) expiredIn(later *snapshot) bool {
 	return vote != nil && vote.Mode == core.Exclusive && later.name.Last == core.PreviousExpired && later.name.Counter == vote.Token
 }
 
-// cancelDelayedMove makes a renewal rewrite the counter unless this client knows the outcome of the
-// owner's last request. That request may still move the vote to a lease with a longer TTL, which this
-// renewal does not extend and which may therefore end first. Its transaction compares the counter's revision.
-func (c *call) cancelDelayedMove(p *plan) {
-	if p.oldLease != 0 && p.count == "" && c.leases.ownVote(c.id) == nil {
-		p.count = p.before.entries[countLeaf].text
-	}
-}
-
 // wroteRecord reports whether a request that concerns only the record failed its compares because the
 // record is already as planned. Deciding again would reject a request that has ended a quarantine.
 func wroteRecord(p *plan, l planLeases, reply *clientv3.TxnResponse) bool {

@@ -177,7 +177,7 @@ func TestRoundTrips(t *testing.T) {
 	mustAcquire(t, s, b)
 	want("acquire", "LeaseKeepAlive read txn")
 	mustExtend(t, s, longer(b))
-	want("extend with a longer TTL", "LeaseGrant LeaseKeepAlive txn")
+	want("extend with a longer TTL", "LeaseGrant LeaseKeepAlive txn txn")
 	mustExtend(t, other, longer(b))
 	mustExtend(t, s, longer(b))
 	want("extend after another process extended, which rewrote the counter", "LeaseKeepAlive LeaseKeepAlive txn txn")
