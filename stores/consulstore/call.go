@@ -33,6 +33,8 @@ type call struct {
 	slowest   time.Duration // of those transactions
 	arrival   model.Time    // the ticket, if the request has none
 
+	announcedAt uint64 // the index that the call's latest announcement of a move wrote; see move.go
+
 	unused            *session   // for this owner's vote; not yet used in a transaction
 	renewed           *session   // of this owner's vote, renewed by this call
 	quarantineSession *session   // for a quarantine; not yet used in a transaction
@@ -103,6 +105,7 @@ func (c *call) update(ctx context.Context, key string, decide decision) error {
 	c.keepSpare(c.unused) // an interrupted try may have left these
 	c.returnMarkSessions()
 	c.unused, c.predicted, c.cached, c.handsOver, c.takesOver = nil, nil, false, false, false
+	c.announcedAt = 0 // begin may obtain a session that is older than the announcement
 	snap, err := c.begin(ctx, key)
 	for err == nil {
 		var done bool
@@ -136,6 +139,9 @@ func (c *call) try(ctx context.Context, snap *snapshot, key string, decide decis
 	switch {
 	case err != nil:
 		return false, nil, c.Fail(err)
+	case p.announces != nil:
+		next, err = c.announceMove(ctx, p)
+		return false, next, err
 	case c.predicted != nil && !p.verifies(), c.takesOver && p.own == nil:
 		return false, nil, nil
 	case c.takesOver:
@@ -216,7 +222,7 @@ func (c *call) begin(ctx context.Context, key string) (*snapshot, error) {
 	case c.Verb == request.Extend && known && own.session.ttl >= c.Request.TTL && c.fresh(own.session) && !c.misplaced(own.session):
 		c.MayHaveEffect = true
 		prepare = func() error { return c.renewOwn(ctx, own.session) }
-	case c.Verb == request.Acquire && !c.waitsBehindOthers() || c.Verb == request.Extend:
+	case c.Verb == request.Acquire && !c.waitsBehindOthers():
 		prepare = func() (err error) { c.unused, err = c.obtain(ctx, c.Request.TTL); return err }
 	default:
 		return c.read(ctx, key)
@@ -313,6 +319,8 @@ func (c *call) applyResults(p *plan) {
 			p.after.sweepIndex = kv.ModifyIndex
 		case kv.Key == dir+countPart:
 			p.after.countIndex = kv.ModifyIndex
+		case p.own != nil && kv.Key == dir+votePart+p.own.id:
+			p.after.vote(c.Request.Owner.Hex()).index = kv.ModifyIndex
 		case p.readsQueue && strings.HasPrefix(kv.Key, dir+queuePart):
 			queue = append(queue, kv)
 		case kv.Key == dir+queuePart && len(p.after.queue) > 0:

@@ -60,6 +60,10 @@
 // the read. Concurrent calls for different keys share transactions of at most 64
 // operations, and therefore Raft writes.
 //
+// Extend takes four round trips when it moves the vote to a new session. It does so for a
+// longer TTL, after Resume, after a write with an unknown outcome, and if the session has
+// not been renewed for a whole TTL.
+//
 // An acquisition and its release contain eleven operations, compared with two for
 // api.Lock. The others update the token counter, check the queue and the quarantine,
 // and let clients detect a restored snapshot.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -28,6 +29,8 @@ type plan struct {
 	readsCount   bool     // likewise for the counter
 	inboxWake    string   // the wake key, if the transaction writes the inbox and reads the lock
 	own          *session // of the owner's resulting vote; nil if there is none or another client created it
+
+	announces *storedVote // the vote whose move must be announced first; the transaction is then not sent
 }
 
 func (p *plan) writes() bool { return len(p.ops) > 0 }
@@ -129,16 +132,15 @@ func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Rec
 	if c.handsOver && len(drops) > 0 {
 		c.addHandover(p)
 	}
-	// Check which sessions hold their keys before any key is deleted.
+	// Check the owner's vote before any key is deleted.
+	order := func(op *api.TxnOp) int {
+		if kv := op.KV; kv.Verb == api.KVCheckSession || kv.Verb == api.KVCheckIndex && strings.HasPrefix(kv.Key, c.prefix+dir+votePart) {
+			return 0
+		}
+		return 1
+	}
 	slices.SortStableFunc(p.ops, func(a, b *api.TxnOp) int { return order(a) - order(b) })
 	return nil
-}
-
-func order(op *api.TxnOp) int {
-	if op.KV.Verb == api.KVCheckSession {
-		return 0
-	}
-	return 1
 }
 
 // planCount writes the counter whenever the votes change, so that all transactions based on
@@ -171,8 +173,8 @@ func (c *call) planCount(p *plan, dir string, name *model.Name, votesChanged boo
 	return api.TxnOps{count}
 }
 
-// planVote writes this owner's vote, unless it is unchanged and this call has renewed its session.
-// Replacing a vote fails if that vote has expired in the meantime.
+// planVote writes this owner's vote, unless it is as this client left it and this call has renewed its
+// session. Replacing a vote fails if that vote has expired or been rewritten in the meantime.
 func (c *call) planVote(ctx context.Context, p *plan, dir string, v *model.Vote, now model.Time) (api.TxnOps, error) {
 	before := p.before.vote(modelstore.HexID(v.Owner.ID))
 	if v.Until <= now+1 { // the request was rejected, so the vote is unchanged
@@ -193,11 +195,16 @@ func (c *call) planVote(ctx context.Context, p *plan, dir string, v *model.Vote,
 		}
 	}
 	if s := c.renewed; s != nil && before != nil && before.session == s.id {
-		if value.TTL = request.Micros(s.ttl); value == before.voteValue {
+		if value.TTL = request.Micros(s.ttl); value == before.voteValue && c.wroteLast(before) {
 			p.after.votes, p.own = append(p.after.votes, *before), s
 			return nil, nil
 		}
-		return append(api.TxnOps{c.checkSession(dir, before.session)}, c.lockVote(p, dir, value, s)), nil
+		lock := c.lockVote(p, dir, value, s)
+		lock.KV.Flags = before.nextFlags()
+		return api.TxnOps{c.checkIndex(dir+votePart+s.id, before.index), lock}, nil
+	}
+	if before != nil {
+		return c.planMove(ctx, p, before, value, ttl)
 	}
 	if c.unused == nil || c.unused.ttl < ttl {
 		c.keepSpare(c.unused)
@@ -207,11 +214,7 @@ func (c *call) planVote(ctx context.Context, p *plan, dir string, v *model.Vote,
 		}
 	}
 	value.TTL = request.Micros(c.unused.ttl)
-	var ops api.TxnOps
-	if before != nil {
-		ops = append(ops, c.checkSession(dir, before.session), c.op(api.KVDelete, dir+votePart+before.session))
-	}
-	return append(ops, c.lockVote(p, dir, value, c.unused)), nil
+	return api.TxnOps{c.lockVote(p, dir, value, c.unused)}, nil
 }
 
 // lockVote writes a vote as a key that s holds.
@@ -219,7 +222,7 @@ func (c *call) lockVote(p *plan, dir string, value voteValue, s *session) *api.T
 	lock := c.op(api.KVLock, dir+votePart+s.id)
 	lock.KV.Session, lock.KV.Value = s.id, encode(value)
 	p.own = s
-	p.after.votes = append(p.after.votes, storedVote{value, s.id})
+	p.after.votes = append(p.after.votes, storedVote{voteValue: value, session: s.id})
 	return lock
 }
 

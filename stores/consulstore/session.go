@@ -166,7 +166,8 @@ type ownVote struct {
 	seen    clock.Instant // when snap was current
 }
 
-// ownVotes caches this client's votes. A cache miss costs one round trip.
+// ownVotes caches this client's votes. After a cache miss, a release must read and a renewal
+// moves the vote to a new session.
 type ownVotes struct {
 	mu      sync.Mutex
 	all     map[voteID]ownVote

@@ -55,6 +55,7 @@ type snapshot struct {
 type storedVote struct {
 	voteValue
 	session string
+	index   uint64 // of its key
 }
 
 // vote returns the vote of an owner, given by its ID, or nil.
@@ -162,7 +163,7 @@ func (s *snapshot) addLockKey(part string, kv *api.KVPair) error {
 	}
 	switch kind + "/" {
 	case votePart:
-		v := storedVote{session: session}
+		v := storedVote{session: session, index: kv.ModifyIndex}
 		err := decode(kv.Key, kv.Value, &v.voteValue)
 		if err == nil && !modelstore.IsID(v.Owner) {
 			err = corrupt(kv.Key)
