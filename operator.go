@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/fanout"
 	"github.com/quorumlock/quorum/internal/recovery"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 	"github.com/quorumlock/quorum/internal/status"
 )
 
@@ -102,7 +103,7 @@ func (b *backend) inspectHealth(ctx context.Context, key string) (*Status, error
 		of := s.Stores[i]
 		// Ending a quarantine is a write, so a store that rejects writes stays in one that has elapsed.
 		due := !of.State.Quarantine || of.State.QuarantineLeft == 0 && !of.State.Unused
-		return status.Probes(ctx) && (of.Err == nil && due || errors.Is(of.Err, status.ErrNoInspector))
+		return writeprobe.Enabled(ctx) && (of.Err == nil && due || errors.Is(of.Err, status.ErrNoInspector))
 	})
 	for i, p := range probes {
 		s.Stores[i].Err, s.Stores[i].ProbeErr = cmp.Or(p.failed, s.Stores[i].Err), p.skipped

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // A server that is out of memory or disk space still serves reads, and Redis even accepts renewals
@@ -21,7 +21,7 @@ import (
 // releases a reserved key. It addresses each store separately and is not a lease: it emits no
 // events, starts no recovery, and its token is never used.
 const (
-	probeKey   = status.ProbeKey
+	probeKey   = writeprobe.Key
 	probeLabel = "write probe "
 )
 

@@ -24,7 +24,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // newHold returns the hidden subcommand that holds the lock while quorum run runs the child
@@ -149,7 +149,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("acquiring %q took so long that only %v of the lease remains, which is less than --margin %v; "+
 			"the command was not started", key, left, timing.Margin)}
 	}
-	inspecting := inspection.WithoutProbe(ctx)
+	inspecting := writeprobe.Skip(ctx)
 	running, ended := context.WithCancel(inspecting)
 	defer ended()
 	switch {

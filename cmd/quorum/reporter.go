@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // reporter turns library events into user-facing messages.
@@ -133,7 +133,7 @@ func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quor
 	if e.Place > 0 {
 		details += fmt.Sprintf(", queue position %d", e.Place)
 	}
-	status, err := locker.Inspect(inspection.WithoutProbe(ctx), e.Key)
+	status, err := locker.Inspect(writeprobe.Skip(ctx), e.Key)
 	if err != nil {
 		return reason + details
 	}

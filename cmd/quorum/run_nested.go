@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/display"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // The modes in which a key can be held.
@@ -102,7 +102,7 @@ func (s *session) stillEnclosed(ctx context.Context, key string) bool {
 
 // holderLabels returns the labels of the votes for key in the stores that respond.
 func (s *session) holderLabels(ctx context.Context, key string) (labels []string) {
-	status, err := s.Inspect(inspection.WithoutProbe(ctx), key)
+	status, err := s.Inspect(writeprobe.Skip(ctx), key)
 	if err != nil {
 		return nil
 	}

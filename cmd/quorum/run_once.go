@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // tickOf returns the name of the current minute, hour, day, week or month, or otherwise text
@@ -189,7 +189,7 @@ func labelWithTick(label, tick string) string {
 // handledElsewhere reports whether another process is running the tick or has completed it. The
 // holder is checked first, because it records its tick before it releases the lock.
 func (s *session) handledElsewhere(ctx context.Context, key, tick string) bool {
-	if status, err := s.Inspect(inspection.WithoutProbe(ctx), key); err == nil && strings.Contains(heldByOwner(status), tickMark(tick)) {
+	if status, err := s.Inspect(writeprobe.Skip(ctx), key); err == nil && strings.Contains(heldByOwner(status), tickMark(tick)) {
 		return true
 	}
 	done, err := s.Ticks(ctx, key)

@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 func newStatus() *cobra.Command {
@@ -149,7 +149,7 @@ type slots struct {
 
 // slots inspects the lock that all slot holders share. See [quorum.Slots].
 func (s *session) slots(ctx context.Context, key string) (used slots) {
-	status, err := s.Inspect(inspection.WithoutProbe(ctx), key+"#slots")
+	status, err := s.Inspect(writeprobe.Skip(ctx), key+"#slots")
 	if err != nil {
 		return slots{} // the key is too long to have slots
 	}
@@ -240,7 +240,7 @@ func (s *session) leastSpare(ctx context.Context, overall *quorum.Status, list *
 		if overall.Spare <= 0 || !view.LacksVotes(listed) {
 			continue
 		}
-		status, err := s.Inspect(inspection.WithoutProbe(ctx), listed.Key)
+		status, err := s.Inspect(writeprobe.Skip(ctx), listed.Key)
 		if err != nil || ctx.Err() != nil {
 			break
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 type decide = func(rec *model.Record, name *model.Name, now model.Time)
@@ -15,7 +15,7 @@ type decide = func(rec *model.Record, name *model.Name, now model.Time)
 // Update implements modelstore.Backend. It calls f with the record and a key's state, and writes
 // what f changed.
 func (d *directory) Update(ctx context.Context, key string, f decide) error {
-	if key == status.ProbeKey && d.full(d.path) {
+	if key == writeprobe.Key && d.full(d.path) {
 		return quorum.Undelivered(d.wrap(modelstore.ErrDiskFull))
 	}
 	release, err := d.lockForCall(ctx, exclusive)

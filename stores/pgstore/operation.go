@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // Acquire implements [quorum.Store].
@@ -57,7 +57,7 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 	if err := s.member.Invalid(verbNames[o.verb], &o.Request, &s.limits); err != nil {
 		return quorum.Grant{}, err
 	}
-	if o.verb == quorum.VerbAcquire && o.Key == status.ProbeKey {
+	if o.verb == quorum.VerbAcquire && o.Key == writeprobe.Key {
 		if err := s.checkDiskSpace(ctx, &o.Request); err != nil {
 			return quorum.Grant{}, err
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // Store is a quorum member backed by a Redis or Valkey server, a Sentinel deployment or a Cluster.
@@ -170,7 +170,7 @@ func (s *Store) wrap(v verb, key string, err error) error {
 
 // Acquire implements [quorum.Store].
 func (s *Store) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	if s.cluster != nil && r.Key == status.ProbeKey {
+	if s.cluster != nil && r.Key == writeprobe.Key {
 		if err := s.checkMemory(ctx, r.Limit/2); err != nil {
 			return quorum.Grant{}, quorum.Undelivered(s.wrap(acquire, r.Key, err))
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // file implements [modelstore.Backend]. Each call reads the record and the key's row in a
@@ -19,7 +19,7 @@ type decision = func(rec *model.Record, name *model.Name, now model.Time)
 
 // Update implements [modelstore.Backend].
 func (f *file) Update(ctx context.Context, key string, decide decision) error {
-	if key == status.ProbeKey && f.full(f.path) {
+	if key == writeprobe.Key && f.full(f.path) {
 		return quorum.Undelivered(f.wrap(modelstore.ErrDiskFull))
 	}
 	return f.exclusively(ctx, func(c *connection) (noEffect bool, err error) { return f.update(ctx, c, key, decide) })

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -205,7 +205,7 @@ func TestInspectWithoutProbeOnlyReads(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		l := b.usedLocker()
 		before := b.calls(storetest.VerbAcquire)
-		if s, err := l.Inspect(status.WithoutProbe(t.Context()), "k"); err != nil || s.Spare != 1 || b.calls(storetest.VerbAcquire) > before {
+		if s, err := l.Inspect(writeprobe.Skip(t.Context()), "k"); err != nil || s.Spare != 1 || b.calls(storetest.VerbAcquire) > before {
 			t.Errorf("Inspect = %+v, %v after %d acquisitions", s, err, b.calls(storetest.VerbAcquire)-before)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	inspection "github.com/quorumlock/quorum/internal/status"
+	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 const (
@@ -156,7 +156,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 	ended := make([]*quorum.Status, min(len(vanished), maxInspectVanished))
 	var wg sync.WaitGroup
 	for i := range ended {
-		wg.Go(func() { ended[i], _ = locker.Inspect(inspection.WithoutProbe(limited), vanished[i]) }) // cannot fail: the keys came from a listing
+		wg.Go(func() { ended[i], _ = locker.Inspect(writeprobe.Skip(limited), vanished[i]) }) // cannot fail: the keys came from a listing
 	}
 	wg.Wait()
 	w.update(func(now time.Time, s *Snapshot) {
