@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
 )
 
 // advisedError is an error with a suggested next step.

@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/calllimit"
 	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
 )
 
 const (

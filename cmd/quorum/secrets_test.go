@@ -17,7 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 )

@@ -22,7 +22,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
 	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/testserver"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 )
 
 // Rotating opens a store that is closed with the test. rotate gives it the credentials of another

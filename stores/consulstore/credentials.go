@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
 

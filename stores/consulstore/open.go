@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
 

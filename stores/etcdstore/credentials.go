@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 )
 
 // credentialFields are the parts of a DSN that can be rotated. A user selects no data, but etcd's

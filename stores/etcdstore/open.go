@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/calllimit"
-	"github.com/quorumlock/quorum/internal/credentials"
 	"github.com/quorumlock/quorum/internal/opener"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
 )
 

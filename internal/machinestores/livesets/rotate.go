@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/calllimit"
-	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 )
 
 // OpenFunc opens stores and combines them with the given strategy.

@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/credentials"
+	"github.com/quorumlock/quorum/internal/opener/credentials"
 )
 
 func TestOnlyCredentialsRotate(t *testing.T) {
