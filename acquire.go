@@ -12,14 +12,14 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/waiters"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/waiters"
 )
 
 // This file follows an acquisition in order. It validates the request, creates a Lease with its state
-// machine (internal/core) and starts it. The driver (internal/driver) sends the machine's requests
+// machine (internal/core) and starts it. The driver (internal/engine/driver) sends the machine's requests
 // and feeds the responses back, and the machine reports each failed attempt and the decision.
 
 // checkAndAcquire validates a request before contacting any store, then acquires the lock. err is

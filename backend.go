@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/membership"
-	"github.com/quorumlock/quorum/internal/recovery"
-	"github.com/quorumlock/quorum/internal/replica"
-	"github.com/quorumlock/quorum/internal/telemetry"
-	"github.com/quorumlock/quorum/internal/topology"
-	"github.com/quorumlock/quorum/internal/waiters"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/membership"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/telemetry"
+	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/engine/waiters"
 )
 
 // backendConfig is the part of a client's configuration on which all clients must agree.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/membership"
-	"github.com/quorumlock/quorum/internal/replica"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/membership"
+	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
 // ChangeStage is the progress of a store, or of a whole set, through a membership change. It

@@ -14,8 +14,8 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/topology"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
 // CombinedStore combines several stores into one. A lock needs the votes that its [Strategy]

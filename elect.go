@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/election"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/election"
 )
 
 // OnNewLeader makes [Locker.Elect] call fn with the leader's label within about a second of each

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/topology"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
 // Errors returned when acquiring a lock.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/recovery"
-	"github.com/quorumlock/quorum/internal/telemetry"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/telemetry"
 )
 
 // EventKind identifies the type of an [Event]. docs/observability.md explains how to respond to

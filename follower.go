@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/membership"
-	"github.com/quorumlock/quorum/internal/recovery"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/membership"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
 )
 
 // followedChange is the state of a Locker that follows a membership change. It implements

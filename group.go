@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/multilock"
+	"github.com/quorumlock/quorum/internal/engine/multilock"
 )
 
 // Group is a collection of leases that are held and released together. Like a nil [Lease], a nil

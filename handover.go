@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/handover"
+	"github.com/quorumlock/quorum/internal/engine/handover"
 )
 
 // Marshal ends the lease in this process without notifying the stores, and returns the data that

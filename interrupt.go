@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
 // interrupted makes e match cause, the error of the context that ended the operation. A response

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/driver"
+	"github.com/quorumlock/quorum/internal/engine/driver"
 )
 
 // Lease is a held lock. It is renewed in the background until it is released or lost, at which

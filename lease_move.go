@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/membership"
+	"github.com/quorumlock/quorum/internal/engine/membership"
 )
 
 // route is the sequence of sets along which a membership change moves a Locker and its leases. The

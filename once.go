@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/ticks"
+	"github.com/quorumlock/quorum/internal/engine/ticks"
 )
 
 // onceSuffix ends the names of the values in which Once records completed ticks.

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/dsn"
+	"github.com/quorumlock/quorum/internal/engine/dsn"
 )
 
 // Opener creates stores of one kind from DSNs. Each store package provides one. There is no global

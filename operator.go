@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/recovery"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/status"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
-	"github.com/quorumlock/quorum/internal/status"
 )
 
 // Status is the state of a key as reported by the stores. It may already be stale when it is

@@ -6,8 +6,8 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/election"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/election"
 )
 
 // Option configures a [Locker] when passed to [New], or a single call when passed to a method such

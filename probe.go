@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 

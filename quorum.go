@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/display"
-	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
 // Locker acquires locks in a store or set of stores. It is safe for concurrent use, and a program

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/fanout"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
 // This file keeps clients with different numbers of slots from holding slots at the same time.

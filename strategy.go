@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/topology"
+	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
 // MaxMembers is the maximum number of direct members of a [CombinedStore], 16. It bounds the size

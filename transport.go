@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/driver"
-	"github.com/quorumlock/quorum/internal/fanout"
-	"github.com/quorumlock/quorum/internal/recovery"
-	"github.com/quorumlock/quorum/internal/topology"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
 // transport delivers protocol requests to the members of a set. Together with storeAdapter, it is

@@ -41,7 +41,7 @@
 //  3. Call Wake at the instant that Next returns.
 //  4. For a Lease, also handle the user-facing events that Notices returns.
 //
-// Package internal/driver implements the loop for production, and internal/sim for simulated time.
+// Package internal/engine/driver implements the loop for production, and internal/sim for simulated time.
 // Machines can be cloned and encoded, so that a test can explore several successors of a state and
 // recognize states that it has visited.
 //

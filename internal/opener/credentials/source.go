@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorum/internal/dsn"
+	"github.com/quorumlock/quorum/internal/engine/dsn"
 )
 
 // Fields lists the parts of a DSN, other than the password, that a store reads again when it

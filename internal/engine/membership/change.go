@@ -1,0 +1,252 @@
+// Package membership moves stores from one set to another. [core.SetChange] implements the
+// protocol; this package drives it and copies the lock values on the way. A [Follower] tracks the
+// change for a running client.
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/topology"
+)
+
+// Side is a set of stores and the fingerprint that its clients send.
+type Side struct {
+	Set         *topology.Set
+	Fingerprint uint64
+}
+
+// Config describes a membership change. Stores are numbered as the members of Joint.
+type Config struct {
+	From, To, Joint Side
+	Until           core.ChangeStage
+	Stores          Stores
+	Hung            core.Set // stores that are known to time out
+	Transport       driver.Transport
+	Recovery        *recovery.Client
+	Replicas        *replica.Set
+	Clock           clock.Clock
+	Report          func(recovery.Notice)
+	// OnProgress receives each new stage, and the time until the leases of the old set have
+	// expired. It may be nil.
+	OnProgress func(stage core.ChangeStage, left time.Duration)
+}
+
+// Result is the state in which a run left the stores.
+type Result struct {
+	Stage    core.ChangeStage
+	Stores   []Store
+	Finished bool  // the run was not interrupted
+	Conflict error // why the change cannot continue with these sets
+	CopyErr  error // why the values could not be copied
+}
+
+// Store is the state of one store.
+type Store struct {
+	Name     string
+	Old, New bool // whether it is in the old and in the new set
+	Stage    core.ChangeStage
+	Foreign  bool  // it belongs to a set that is not part of this change
+	Behind   bool  // the change went on without it
+	Err      error // why its stage is unknown
+}
+
+// change is one call of Run.
+type change struct {
+	Config
+	machine         *core.SetChange
+	driver          *driver.Driver
+	old, new        core.Set
+	oldQuorum       replica.Quorum
+	newQuorum       replica.Quorum
+	done            chan struct{} // closed when the machine has finished
+	ended           bool          // done is closed, or about to be
+	workDue         chan work     // the work for which the machine is waiting
+	working         bool          // that work has been sent
+	reportedStage   core.ChangeStage
+	reportedWaiting bool
+}
+
+// Run advances the stores to cfg.Until, or as far as it can before ctx is done.
+func Run(ctx context.Context, cfg Config) Result {
+	c := &change{Config: cfg, done: make(chan struct{}), workDue: make(chan work, 1)}
+	c.old, c.oldQuorum = cfg.From.Set.Within(cfg.Joint.Set)
+	c.new, c.newQuorum = cfg.To.Set.Within(cfg.Joint.Set)
+	sets := cfg.Stores.Sets
+	sets.Until, sets.Hung, sets.Work = cfg.Until, cfg.Hung, true
+	sets.Request.MaxTTL, sets.CallLimit, sets.ScanLimit = cfg.Stores.Request.MaxTTL, cfg.Stores.Request.Limit, core.ScanLimit
+	c.machine = core.NewSetChange(sets)
+	c.driver = driver.New(ctx, c.machine, c, &driver.Config{
+		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock, cfg.Until == core.ChangeOld},
+		Stores:    len(cfg.Joint.Set.Members), Clock: cfg.Clock,
+	})
+	err := c.run(ctx)
+	r := c.result()
+	r.CopyErr = err
+	return r
+}
+
+// run drives the state machine until it finishes or ctx is canceled, and performs the work that it
+// requests. A copy also fails if a concurrent run has advanced the stores, so run returns its error
+// only if the machine requests it again after another survey.
+func (c *change) run(ctx context.Context) error {
+	defer func() {
+		c.driver.Stop()
+		c.driver.Lock()
+		defer c.driver.Unlock()
+		c.OnProgress = nil // late responses report nothing
+	}()
+	c.driver.Do(c.machine.Start)
+	failed := false
+	for {
+		select {
+		case <-c.done:
+			return nil
+		case <-ctx.Done():
+			return nil
+		case w := <-c.workDue:
+			succeeded, err := c.perform(ctx, w)
+			if err != nil {
+				if failed || ctx.Err() != nil {
+					return err
+				}
+				failed = true
+			}
+			c.driver.Do(func(now clock.Instant) {
+				c.working = false
+				c.machine.WorkDone(now, succeeded)
+			})
+		}
+	}
+}
+
+// Observed implements [driver.Owner].
+func (c *change) Observed() bool { return false }
+
+// Settled implements [driver.Owner]. It reports progress before it lets Run return.
+func (c *change) Settled(now clock.Instant) func() {
+	if kind, stores := c.machine.Work(); kind != core.WorkNone && !c.working {
+		c.working = true
+		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive(), members: c.machine.Members()}
+	}
+	stage, left := c.machine.Stage(), c.machine.Left(now)
+	progressed := c.OnProgress != nil && (stage != c.reportedStage || left > 0 && !c.reportedWaiting)
+	ends := c.machine.Settled() && !c.ended
+	if !progressed && !ends {
+		return nil
+	}
+	c.ended = c.ended || ends
+	observe := c.OnProgress
+	if progressed {
+		c.reportedStage, c.reportedWaiting = stage, c.reportedWaiting || left > 0
+	}
+	return func() {
+		if progressed {
+			observe(stage, left)
+		}
+		if ends {
+			close(c.done)
+		}
+	}
+}
+
+var errStuck = errors.New("it responds, but its stage cannot be updated; check that it accepts writes")
+
+func (c *change) result() Result {
+	c.driver.Lock()
+	defer c.driver.Unlock()
+	r := Result{Stage: c.machine.Stage(), Finished: c.machine.Settled()}
+	var foreign []string
+	for i, m := range c.Joint.Set.Members {
+		stage, known, servesOther := c.machine.At(i)
+		s := Store{Name: m.Name, Old: c.old.Has(i), New: c.new.Has(i), Foreign: servesOther, Behind: c.machine.Behind().Has(i)}
+		if servesOther {
+			foreign = append(foreign, strconv.Quote(s.Name))
+		} else if s.Stage = stage; c.machine.Stuck().Has(i) {
+			s.Err = errStuck
+		} else if !known {
+			if s.Err = c.driver.Last(i).Err; s.Err == nil {
+				s.Err = fanout.ErrPending
+			}
+		}
+		r.Stores = append(r.Stores, s)
+	}
+	if c.machine.Failed() {
+		r.Conflict = c.failure(foreign, c.newQuorum(func(i int) bool { return r.Stores[i].Stage == core.ChangeDone }))
+	}
+	return r
+}
+
+// failure explains why the change cannot continue. foreign lists the stores that belong to an
+// unrelated set, and done reports whether the change is complete.
+func (c *change) failure(foreign []string, done bool) error {
+	names, belong := strings.Join(foreign, ", "), "belong"
+	if len(foreign) == 1 {
+		belong = "belongs"
+	}
+	switch {
+	case len(foreign) == 0 && done:
+		return errors.New("the change is already complete, so it cannot be abandoned; to return to the old set, start a change in the opposite direction")
+	case len(foreign) == 0:
+		return errors.New("the new set may already be in use, so this change cannot be abandoned; complete it, then change back")
+	case c.machine.Rival():
+		return fmt.Errorf("%s: another change from the same set is in progress or was interrupted; complete or abandon that change first", names)
+	}
+	return fmt.Errorf("%s %s to neither the old nor the new set; no further changes were made; "+
+		"if an unfinished change is the cause, abandon that change", names, belong)
+}
+
+// changeTransport adds the records of retired sets to a survey, and the quarantines to that of an
+// abandon. It also keeps a store's values complete while a change raises its fencing tokens.
+type changeTransport struct {
+	driver.Transport
+	stores   *Stores
+	replicas *replica.Set
+	clock    clock.Clock
+	abandons bool
+}
+
+// Send implements [driver.Transport].
+func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (reply driver.Reply) {
+	begin := time.Now()
+	send := func() { reply = t.Transport.Send(ctx, store, r) }
+	if r.Verb == core.Raise {
+		t.replicas.KeepComplete(ctx, store, t.clock, send)
+		return reply
+	}
+	if send(); r.Verb == core.ReadSets && reply.Err == nil {
+		reply.Answer.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Answer.Sets, begin)
+		if t.abandons {
+			return t.addQuarantine(ctx, store, *r, reply)
+		}
+	}
+	return reply
+}
+
+// addQuarantine adds a store's quarantine to its response to a survey. It skips a store that serves
+// neither the old nor the joint set, because a request would be rejected or would bind an empty store.
+func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Request, reply driver.Reply) driver.Reply {
+	sets := reply.Answer.Sets
+	if r.Verb = core.ReadStep; !sets.Has(r.Set) {
+		r.Set = t.stores.Sets.From
+	}
+	if !sets.Has(r.Set) {
+		return reply
+	}
+	step := t.Transport.Send(ctx, store, &r)
+	if step.Err != nil {
+		return step
+	}
+	reply.Answer.Step = step.Answer.Step
+	return reply
+}

@@ -1,0 +1,49 @@
+package membership
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/topology"
+)
+
+func side(t *testing.T, names string, fingerprint uint64) Side {
+	t.Helper()
+	var members []topology.Member
+	for _, name := range names {
+		members = append(members, topology.Member{Name: string(name)})
+	}
+	set, err := topology.New(topology.Strategy{Stringer: &strings.Builder{}, Met: core.Majority(len(members)).Met}, members)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Side{set, fingerprint}
+}
+
+func TestWriteQuorumExcludesUnopenedNewSet(t *testing.T) {
+	from, to, joint := side(t, "a", 1), side(t, "b", 2), side(t, "ab", 3)
+	for name, tc := range map[string]struct {
+		b    core.Member
+		want bool
+	}{
+		"joined":  {core.Member{Answered: true, Serves: core.SetsOf(3)}, false},
+		"opened":  {core.Member{Answered: true, Serves: core.SetsOf(3, 2)}, true},
+		"unknown": {core.Member{}, true},
+	} {
+		q := WriteQuorum(from, to, joint.Set, []core.Member{{Answered: true}, tc.b})
+		if old, got := q(core.Set(0b01).Has), q(core.Set(0b10).Has); !old || got != tc.want {
+			t.Errorf("%s: old = %v, new = %v, want true and %v", name, old, got, tc.want)
+		}
+	}
+}
+
+func TestRenamedServerIsRejected(t *testing.T) {
+	to, joint := side(t, "bc", 2).Set, side(t, "abc", 3).Set
+	if err := CheckServers(to, joint, []string{"x", "", ""}); err != nil {
+		t.Errorf("unknown servers: %v", err)
+	}
+	if err := CheckServers(to, joint, []string{"x", "y", "x"}); err == nil || !strings.Contains(err.Error(), "?name=a") {
+		t.Errorf("CheckServers() = %v, want the advice to keep the name a", err)
+	}
+}

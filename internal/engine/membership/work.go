@@ -1,0 +1,162 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/engine/replica"
+)
+
+// work is one piece of [core.ChangeWork].
+type work struct {
+	kind       core.ChangeWork
+	stores     core.Set      // the stores that it concerns
+	responsive core.Set      // the stores that it may wait for
+	members    []core.Member // from the last survey
+}
+
+// perform does the work and returns the stores for which it succeeded. An error means that the
+// change cannot continue without it.
+func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
+	switch w.kind {
+	case core.WorkInit:
+		return c.initAdded(ctx, w), nil
+	case core.WorkCopy:
+		if err := c.replicas(w).Transfer(ctx, c.oldQuorum, c.newQuorum, c.new.Has); err != nil {
+			return 0, fmt.Errorf("the new set was not opened because copying the lock values failed (repeat this step): %w", err)
+		}
+		return w.stores, nil
+	case core.WorkReadmit:
+		return c.readmit(ctx, w), nil
+	}
+	c.record(ctx, w)
+	return w.stores, nil
+}
+
+// initAdded lets added stores vote immediately, so that joint clients need not wait for MaxTTL, and
+// returns those that vote. Any vote that such a store has lost belongs to a joint client, whose
+// lock the old stores still protect. That vote expires before the new set is opened, provided that
+// the old set was still served after the quarantine began. The quarantines are therefore read
+// first, and a raise ends only the quarantine that was read.
+func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
+	added := *c.Recovery
+	added.Stores = pick(c.Recovery.Stores, w.stores)
+	end := added.PrepareInit(ctx)
+	oldServed := func(members []core.Member) bool { return c.Stores.Sets.Old.Met(serving(members, c.From.Fingerprint)) }
+	if !oldServed(c.Stores.read(ctx, c.old&w.responsive, oldServed)) {
+		return 0
+	}
+	voting = succeeded(w.stores, added.Apply(ctx, nil, end))
+
+	values := c.replicas(w)
+	values.WriteQuorum = func(context.Context) replica.Quorum { return c.oldQuorum }
+	values.EndQuarantines = func(context.Context) {} // the old stores do not accept the joint set yet
+	worker := replica.NewWorker(values)
+	defer worker.Close(ctx)
+	_ = worker.Restore(ctx) // locks do not depend on it, and clients resume it
+	return voting
+}
+
+// readmit makes stores serve the joint set after a new quarantine, and returns those that do.
+func (c *change) readmit(ctx context.Context, w work) (readmitted core.Set) {
+	for i, s := range c.Recovery.Stores {
+		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.members[i].Serves) == nil {
+			readmitted = readmitted.With(i)
+		}
+	}
+	return readmitted
+}
+
+// recordAttempts is how often a record is sent to a store.
+const recordAttempts = 2
+
+// record records the sets that the change has retired. Records only help clients and stores to catch
+// up, so the change continues without them.
+func (c *change) record(ctx context.Context, w work) {
+	set, retired := c.To.Fingerprint, []uint64{c.From.Fingerprint, c.Joint.Fingerprint}
+	if c.Until == core.ChangeOld {
+		set, retired = c.From.Fingerprint, []uint64{core.Abandoned(c.Joint.Fingerprint)}
+	}
+	write := func(ctx context.Context, s Server) (_ struct{}, err error) {
+		for range recordAttempts {
+			if err = replica.Retire(ctx, c.Stores.values(s, set, 0), retired); err == nil {
+				break
+			}
+		}
+		return struct{}{}, err
+	}
+	servers := pick(c.Stores.Servers, w.stores)
+	replies := fanout.All(ctx, c.Recovery.SlowLimit, servers, write)
+	recorded := func(r fanout.Reply[struct{}]) bool { return r.Err == nil || errors.Is(r.Err, replica.ErrUnsupported) }
+	if len(replies) > 0 && !slices.ContainsFunc(replies, recorded) && c.Until != core.ChangeOld && ctx.Err() == nil {
+		c.Report(recovery.Notice{Kind: recovery.Advice, Store: servers[0].Name(), Err: fmt.Errorf(
+			"no store recorded that the new set is open, so clients that miss the change need the old servers; repeat the last step: store %q: %w",
+			servers[0].Name(), replies[0].Err)})
+	}
+}
+
+// replicas returns the joint set's values for a piece of work. Stores that did not respond to the
+// survey fail immediately, so that a hung server does not delay every request. The old stores
+// do not accept the joint set during WorkInit, so they are then addressed as the old set.
+func (c *change) replicas(w work) *replica.Set {
+	all := c.Replicas
+	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
+	set.WriteQuorum = func(ctx context.Context) replica.Quorum {
+		members := c.Stores.read(ctx, w.responsive, func([]core.Member) bool { return false })
+		return WriteQuorum(c.From, c.To, c.Joint.Set, members)
+	}
+	for i, store := range all.Stores {
+		switch {
+		case store == nil:
+		case !w.responsive.Has(i):
+			store = &unresponsive{Store: store}
+		case w.kind == core.WorkInit && c.old.Has(i):
+			store = c.Stores.values(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
+		}
+		set.Stores = append(set.Stores, store)
+	}
+	return set
+}
+
+// unresponsive fails the first query of a store, which is then skipped. If the other stores do not
+// suffice, it is queried again before any of its values are given up.
+type unresponsive struct {
+	replica.Store
+	queried atomic.Bool
+}
+
+func (u *unresponsive) Epoch(ctx context.Context) (replica.Epoch, error) {
+	if u.queried.Swap(true) {
+		return u.Store.Epoch(ctx)
+	}
+	return replica.Epoch{}, errors.New("it did not respond when the stage was read")
+}
+
+// pick returns the elements whose indexes are in stores.
+func pick[S any](all []S, stores core.Set) (picked []S) {
+	for i, s := range all {
+		if stores.Has(i) {
+			picked = append(picked, s)
+		}
+	}
+	return picked
+}
+
+// succeeded returns the stores without an error. errs has one element for each of stores, in order.
+func succeeded(stores core.Set, errs []error) (ok core.Set) {
+	for i := 0; len(errs) > 0; i++ {
+		if stores.Has(i) {
+			if errs[0] == nil {
+				ok = ok.With(i)
+			}
+			errs = errs[1:]
+		}
+	}
+	return ok
+}

@@ -1,0 +1,74 @@
+// Package multilock acquires the locks on many keys without deadlock and in few round trips.
+package multilock
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+)
+
+// Acquirer acquires locks whose leases have the type L.
+type Acquirer[L any] struct {
+	Wait    func(ctx context.Context, key string) (*L, error) // may wait for the lock
+	Try     func(ctx context.Context, key string) (*L, error) // makes a single attempt; called concurrently
+	Release func(ctx context.Context, leases ...*L)
+	Add     func(leases ...*L) // receives the leases that are kept
+	NoWait  bool               // Wait makes a single attempt too
+}
+
+// Acquire acquires the locks on sorted keys and passes them to Add in order.
+//
+// It waits only for the first missing key and holds no later key while waiting, which is
+// equivalent to acquiring them sequentially. Later keys get a single attempt. Clients with the
+// same keys thus queue at the first key instead of competing for the rest. After a rejection, the
+// next batch is at most twice the number of keys just acquired, which bounds the total to a few
+// attempts per key.
+func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
+	for batch := len(keys); ; {
+		lease, err := a.Wait(ctx, keys[0])
+		if err != nil {
+			return err
+		}
+		a.Add(lease)
+		if keys = keys[1:]; len(keys) == 0 {
+			return nil
+		}
+		began := time.Now()
+		leases := a.tryAll(ctx, keys[:min(batch, len(keys))])
+		a.Add(leases...)
+		if keys = keys[len(leases):]; len(keys) == 0 {
+			return nil
+		}
+		if a.NoWait && len(leases) < batch {
+			// Another client may hold the next key only briefly, until it finds an earlier one
+			// taken. An immediate single attempt could make both clients fail.
+			select {
+			case <-time.After(2 * time.Since(began)):
+			case <-ctx.Done():
+			}
+		}
+		batch = 2 * max(len(leases), 1)
+	}
+}
+
+// tryAll makes one attempt for each key, concurrently. It returns the leases before the first key
+// that failed and releases the rest.
+func (a Acquirer[L]) tryAll(ctx context.Context, keys []string) []*L {
+	leases := make([]*L, len(keys))
+	fanout.Parallel(len(keys), func(i int) bool {
+		lease, err := a.Try(ctx, keys[i])
+		if err != nil {
+			return false
+		}
+		leases[i] = lease
+		return true
+	})
+	missed := slices.Index(leases, nil)
+	if missed < 0 {
+		return leases
+	}
+	a.Release(ctx, slices.DeleteFunc(leases[missed:], func(l *L) bool { return l == nil })...)
+	return leases[:missed]
+}

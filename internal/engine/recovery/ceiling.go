@@ -1,0 +1,112 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+)
+
+// scanAttempts is how often a scan is tried while the store keeps responding to ReadStep.
+const scanAttempts = 3
+
+var errRecoveredDuringScan = errors.New("the store entered or left quarantine during the scan")
+
+// CeilingReader reads a store's record together with a ceiling: a token above all its counters.
+type CeilingReader struct {
+	Request   core.Request // its Limit applies to each ReadStep
+	ScanLimit time.Duration
+	Report    func(Notice) // may be nil
+}
+
+// Read returns the record of s. The ceiling is 0 if s responds but its counters cannot be
+// scanned, so that neither a missing permission nor a huge keyspace blocks a recovery.
+//
+// The scan need not be atomic, because the record is read again after it. A counter that was
+// dropped meanwhile is below the step of that second reading, and a data loss shows as another
+// quarantine or base.
+func (c CeilingReader) Read(ctx context.Context, s Store) (core.Answer, error) {
+	if rule, members := s.Members(); rule != nil {
+		return c.readNested(ctx, s.Name(), rule, members)
+	}
+	scanCtx, cancel := context.WithTimeout(ctx, c.ScanLimit)
+	defer cancel()
+	a, err := c.readRecord(ctx, s)
+	if err != nil || !s.Traits().Scans || a.Step.Bound() == a.Step.Floor() { // a scan cannot lower the bound
+		return a, err
+	}
+	scan := c.Request
+	scan.Limit = c.ScanLimit
+	for attempt := 1; ; attempt++ {
+		before := a.Step
+		highest, scanErr := s.HighestCounter(scanCtx, scan)
+		if a, err = c.readRecord(ctx, s); err != nil {
+			return a, err
+		}
+		if scanErr == nil && (a.Step.Quarantine != before.Quarantine || a.Step.Base != before.Base) {
+			scanErr = errRecoveredDuringScan
+		}
+		if scanErr == nil {
+			a.Step.Ceiling = highest + 1
+			return a, nil
+		}
+		if attempt == scanAttempts || scanCtx.Err() != nil {
+			c.reportFailure(s, scanErr)
+			return a, nil
+		}
+	}
+}
+
+// readRecord gives up on an unresponsive store after the limit of one call, not that of a scan.
+func (c CeilingReader) readRecord(ctx context.Context, s Store) (core.Answer, error) {
+	a, err := fanout.One(ctx, c.Request.Limit, s, func(ctx context.Context) (core.Answer, error) { return s.ReadStep(ctx, c.Request) })
+	if err != nil {
+		a.Outcome = s.Outcome(err)
+	}
+	return a, err
+}
+
+// readAll reads stores concurrently.
+func (c CeilingReader) readAll(ctx context.Context, stores []Store) []fanout.Reply[core.Answer] {
+	return fanout.All(ctx, c.Request.Limit+c.ScanLimit, stores, c.Read)
+}
+
+// readNested reads a nested set as one store, which remembers its tokens if a quorum of its
+// members does.
+func (c CeilingReader) readNested(ctx context.Context, name string, rule *core.Rule, members []Store) (core.Answer, error) {
+	a := core.Answer{Outcome: core.Granted}
+	var voting, silent core.Set
+	var errs []error
+	c.Request.Limit /= 2 // an unresponsive member must not use up the timeout of the whole set
+	for i, r := range c.readAll(ctx, members) {
+		if r.Err != nil {
+			silent, errs = silent.With(i), append(errs, r.Err)
+			continue
+		}
+		if r.Value.Step.Quarantine == "" {
+			voting = voting.With(i)
+		}
+		a.Step.Step, a.Step.Ceiling = max(a.Step.Step, r.Value.Step.Step), max(a.Step.Ceiling, r.Value.Step.Bound())
+	}
+	switch {
+	case rule.Met(voting):
+	case rule.Met(voting | silent):
+		return core.Answer{Outcome: core.Unknown}, errors.Join(errs...)
+	default:
+		a.Step.Quarantine = name
+	}
+	return a, nil
+}
+
+func (c CeilingReader) reportFailure(s Store, err error) {
+	if c.Report == nil {
+		return
+	}
+	c.Report(Notice{Kind: Advice, Store: s.Name(), Err: fmt.Errorf(
+		"cannot scan the token counters of store %q: %w; fencing tokens skip up to %v ahead of the clock instead, and can repeat "+
+			"if a majority of stores loses its data before the clock catches up; permit the scan, or move unrelated keys to another database",
+		s.Name(), err, core.StepPeriod)})
+}

@@ -1,0 +1,292 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/engine/topology"
+)
+
+// Values restores a store's values, which is the second part of its recovery.
+type Values interface {
+	// Check restores the values of a leaf in the background if it is incomplete.
+	Check(leaf int)
+	// Start restores the values of all stores in the background.
+	Start()
+	// RecoveredWithoutQuorum notes that a leaf is leaving quarantine without a quorum of other stores.
+	RecoveredWithoutQuorum(leaf int)
+}
+
+// Monitor ends quarantines in the background, using the strategy of each store's immediate parent
+// set. It has no goroutine; each refill is a timer-driven state machine.
+type Monitor struct {
+	client  *Client
+	values  Values
+	connect func(*topology.Set) *driver.Config
+	watched []int // the leaves that can be quarantined
+	closed  chan struct{}
+
+	mu          sync.Mutex
+	paused      bool
+	checkedAt   clock.Instant
+	running     map[int]*refill // by leaf
+	quarantined map[int]bool    // leaves known to be quarantined
+}
+
+// NewMonitor returns an idle Monitor. connect returns the configuration of a driver that sends
+// requests to the members of the client's set or of a nested one.
+func NewMonitor(c *Client, values Values, connect func(*topology.Set) *driver.Config) *Monitor {
+	q := &Monitor{client: c, values: values, connect: connect, closed: make(chan struct{}), running: map[int]*refill{}, quarantined: map[int]bool{}}
+	for leaf, s := range c.Stores {
+		if s.Traits().mayBeQuarantined() {
+			q.watched = append(q.watched, leaf)
+		}
+	}
+	return q
+}
+
+// CheckAll checks every store that can be quarantined, at most once per MaxTTL/2. Otherwise a
+// store would stay quarantined until an acquisition happened to need it.
+func (q *Monitor) CheckAll(now clock.Instant) {
+	if len(q.watched) == 0 {
+		return
+	}
+	q.mu.Lock()
+	due := !q.isClosed() && (q.checkedAt == 0 || now.Sub(q.checkedAt) >= q.client.Request.MaxTTL/2)
+	if due {
+		q.checkedAt = max(now, 1)
+	}
+	q.mu.Unlock()
+	if due {
+		for _, leaf := range q.watched {
+			q.Start(leaf)
+			q.values.Check(leaf)
+		}
+	}
+}
+
+// StartAll starts the refill of every store that can be quarantined.
+func (q *Monitor) StartAll() {
+	for _, leaf := range q.watched {
+		q.Start(leaf)
+	}
+}
+
+// EndNow tries to end all quarantines, and returns once each store votes or has to keep waiting.
+// This takes a few round trips, each with a timeout.
+func (q *Monitor) EndNow(ctx context.Context) {
+	var tried []chan struct{}
+	for _, leaf := range q.watched {
+		q.Start(leaf)
+		q.mu.Lock()
+		r := q.running[leaf]
+		q.mu.Unlock()
+		if r == nil {
+			continue
+		}
+		done := make(chan struct{})
+		tried = append(tried, done)
+		r.d.Do(func(now clock.Instant) {
+			if r.stopped {
+				close(done)
+				return
+			}
+			r.waiting = append(r.waiting, done)
+			if r.machine.Stage() == core.RefillResting {
+				r.machine.Start(now)
+			}
+		})
+	}
+	for _, done := range tried {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return
+		case <-q.closed:
+			return
+		}
+	}
+}
+
+// Confirmed reports whether a refill has found a leaf in a quarantine that it could not end.
+func (q *Monitor) Confirmed(leaf int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.quarantined[leaf]
+}
+
+// refill is the recovery of one quarantined store.
+type refill struct {
+	monitor     *Monitor
+	leaf        int
+	d           *driver.Driver
+	machine     *core.Refill
+	quarantined bool // confirmed by the store; refills are also started as checks
+	stopped     bool // by SetPaused
+	raised      bool // this refill has tried to end the quarantine
+	reportedAt  clock.Instant
+	waiting     []chan struct{} // closed once the store votes, or cannot leave quarantine yet
+}
+
+// repeatStuckReport is how often a store that cannot leave quarantine is reported.
+const repeatStuckReport = time.Minute
+
+// Start starts a store's refill unless one is in progress.
+func (q *Monitor) Start(leaf int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.isClosed() || q.paused || q.running[leaf] != nil {
+		return
+	}
+	at := q.client.Set.Leaves[leaf]
+	r := &refill{monitor: q, leaf: leaf, machine: core.NewRefill(core.RefillConfig{
+		Rule: at.Parent.Rule, Store: at.Member, CallLimit: q.client.Request.Limit, ScanLimit: core.ScanLimit,
+		Request: core.Request{MaxTTL: q.client.Request.MaxTTL, Set: q.client.Request.Set},
+		Unused:  q.client.TrustsUnused(at.Parent),
+	})}
+	r.d = driver.New(context.Background(), r.machine, r, q.connect(at.Parent))
+	q.running[leaf] = r
+	// In a goroutine, because Settled may lock mu.
+	go r.d.Do(func(now clock.Instant) { r.machine.Start(now) }) // ends with the event
+}
+
+// Observed implements [driver.Owner].
+func (r *refill) Observed() bool { return false }
+
+// Settled reports a store that was found in quarantine, and ends the refill when the
+// store votes.
+func (r *refill) Settled(now clock.Instant) func() {
+	q, name := r.monitor, r.monitor.client.Stores[r.leaf].Name()
+	stage := r.machine.Stage()
+	r.restoreValues(stage)
+	if stage == core.RefillDone || stage == core.RefillResting {
+		r.notifyWaiting()
+	}
+	switch {
+	case stage == core.RefillDone:
+		quarantined, alone := r.quarantined, r.machine.Alone()
+		return func() { q.finish(r, name, quarantined, alone) }
+	case stage == core.RefillResting && r.machine.Quarantined():
+		if r.quarantined && (!r.machine.Stuck() && !r.machine.Mismatched() || now.Sub(r.reportedAt) < repeatStuckReport) {
+			return nil
+		}
+		r.quarantined, r.reportedAt = true, now
+		e := Notice{Kind: Quarantined, Store: name, Left: r.machine.Left(now)}
+		if r.machine.Mismatched() {
+			e.Err = fmt.Errorf("store %q stays in quarantine because another store is configured for a different set; "+
+				"check this client's configuration, complete any membership change, or erase the other store", name)
+		} else if r.machine.Stuck() {
+			e.Err = fmt.Errorf("store %q stays in quarantine for up to %s in total because an unresponsive store may have issued higher fencing tokens; "+
+				"restore the unresponsive store", name, display.Remaining(q.client.Request.MaxTTL))
+		}
+		return func() {
+			q.client.Report(e)
+			q.reportNewSet(r.leaf, e.Left)
+		}
+	}
+	return nil
+}
+
+// restoreValues starts the second part of a store's recovery, once it votes again.
+func (r *refill) restoreValues(stage core.RefillStage) {
+	q := r.monitor
+	switch {
+	case len(q.client.Stores) == 1 && !q.client.Stores[0].Traits().LosesData:
+		// There is nothing to copy, and no reason to suspect a loss.
+	case stage == core.RefillRaising:
+		if r.raised = true; r.machine.Alone() {
+			q.values.RecoveredWithoutQuorum(r.leaf)
+		}
+	case stage == core.RefillDone && (r.quarantined || r.raised):
+		q.values.Start()
+	}
+}
+
+// finish ends the refill of a store that votes again.
+func (q *Monitor) finish(r *refill, name string, quarantined, alone bool) {
+	r.d.Stop()
+	q.mu.Lock()
+	current := q.running[r.leaf] == r // false if a late response finishes the refill again
+	if current {
+		delete(q.running, r.leaf)
+		delete(q.quarantined, r.leaf)
+	}
+	q.mu.Unlock()
+	if !current || !quarantined {
+		return
+	}
+	e := Notice{Kind: Recovered, Store: name}
+	if alone {
+		e.Err = fmt.Errorf("store %q left quarantine without responses from a quorum of other stores: "+
+			"if a majority lost its data, fencing tokens increase only if the servers' clocks are synchronized", name)
+	}
+	q.client.Report(e)
+}
+
+// reportNewSet reports AllQuarantined once all stores are quarantined, which means that they all lost
+// their data or were never used.
+func (q *Monitor) reportNewSet(leaf int, left time.Duration) {
+	stores := len(q.client.Stores)
+	q.mu.Lock()
+	before := len(q.quarantined)
+	q.quarantined[leaf] = true
+	complete := len(q.quarantined) == stores && before < stores
+	q.mu.Unlock()
+	if complete && len(q.watched) == stores {
+		q.client.Report(Notice{Kind: AllQuarantined, Left: left})
+	}
+}
+
+func (q *Monitor) isClosed() bool {
+	select {
+	case <-q.closed:
+		return true
+	default:
+		return false
+	}
+}
+
+// SetPaused stops all refills and prevents new ones, or allows them again. A client pauses the Monitor
+// of a set that it has left, because its requests would bind an empty store to that set.
+func (q *Monitor) SetPaused(paused bool) {
+	q.mu.Lock()
+	var stopped map[int]*refill
+	if q.paused = paused; paused {
+		stopped, q.running, q.checkedAt = q.running, map[int]*refill{}, 0
+		clear(q.quarantined)
+	}
+	q.mu.Unlock()
+	for _, r := range stopped {
+		r.d.Stop()
+		r.d.Lock()
+		r.stopped = true
+		r.notifyWaiting()
+		r.d.Unlock()
+	}
+}
+
+// notifyWaiting wakes the callers of EndNow. The caller holds the driver's lock.
+func (r *refill) notifyWaiting() {
+	for _, done := range r.waiting {
+		close(done)
+	}
+	r.waiting = nil
+}
+
+// Close stops all refills. Calls in flight are bounded by their timeouts.
+func (q *Monitor) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.isClosed() {
+		close(q.closed)
+	}
+	for _, r := range q.running {
+		r.d.Stop()
+	}
+}

@@ -1,0 +1,80 @@
+// Package recovery returns stores to service.
+//
+// A store that may have lost votes is quarantined: it does not vote until all votes that it could
+// have granted have expired and it has caught up with the other stores' tokens. [core.Refill]
+// implements that protocol, and [Monitor] runs it when needed. [CeilingReader] finds the token from
+// which a store resumes. [Client.Survey] and [Client.PrepareInit] let an operator end quarantines
+// early, and [CatchUp] updates stores that missed a membership change.
+package recovery
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/topology"
+)
+
+// Store is the part of a store that recovery uses. Its calls may block, even after their context
+// is done.
+type Store interface {
+	fanout.Store
+	Traits() Traits
+	// Members returns the rule and the members of a nested set, and nil for any other store.
+	Members() (*core.Rule, []Store)
+	// ReadStep reads the store's record. A store without one reports that it votes.
+	ReadStep(ctx context.Context, r core.Request) (core.Answer, error)
+	Raise(ctx context.Context, r core.Request, o core.RaiseOrder) error
+	HighestCounter(ctx context.Context, r core.Request) (int64, error)
+	ReadSets(ctx context.Context, r core.Request) (core.Answer, error)
+	Serve(ctx context.Context, r core.Request, o *core.ServeOrder) error
+}
+
+// Traits are the properties of a store that affect its recovery.
+type Traits struct {
+	HasRecord bool // it supports Raise
+	Scans     bool // it supports HighestCounter
+	LosesData bool // it may lose granted votes
+	External  bool // its data is outside this process
+}
+
+// mayBeQuarantined reports whether a store can be quarantined, either because it can lose data or
+// because its record can be removed externally, like a file.
+func (t Traits) mayBeQuarantined() bool { return t.LosesData || t.HasRecord && t.External }
+
+// Client is one client's view of a set of stores.
+type Client struct {
+	Set       *topology.Set
+	Stores    []Store       // one for each leaf of Set
+	Request   core.Request  // the MaxTTL, Set and Limit of every request
+	SlowLimit time.Duration // timeout of the calls that must not miss a slow store
+	Leaving   uint64        // for a joint set, the fingerprint of the old set; otherwise 0
+	Clock     clock.Clock
+	Report    func(Notice)
+}
+
+// TrustsUnused reports whether a set's stores may vote immediately if they all prove to be unused.
+// That is unsafe for a nested set, which cannot see the other stores, and for a joint set, whose
+// old stores are in use.
+func (c *Client) TrustsUnused(set *topology.Set) bool { return set == c.Set && c.Leaving == 0 }
+
+// Notice reports the progress of a recovery.
+type Notice struct {
+	Kind  NoticeKind
+	Store string
+	Left  time.Duration // of the quarantine
+	Err   error         // a warning; may be nil
+}
+
+// NoticeKind identifies the type of a [Notice].
+type NoticeKind uint8
+
+// Kinds of Notice.
+const (
+	Quarantined    NoticeKind = iota // a store is in quarantine; Err if it waits for an unresponsive store
+	Recovered                        // a store left quarantine; Err if token order depends on the servers' clocks
+	AllQuarantined                   // the stores all lost their data or were never used
+	Advice                           // a store's counters could not be scanned
+)

@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+)
+
+// Errors of an [Operation].
+var (
+	ErrNoQuorum  = errors.New("too few stores with complete values are available")
+	ErrOvertaken = errors.New("a later holder has already accessed the value")
+	// ErrIncomplete is the state of a store that may lack values.
+	ErrIncomplete = errors.New("its values have not been restored yet")
+)
+
+// Operation is one read or write of a value: a run of a [core.Register] on a set of servers.
+type Operation struct {
+	Register *core.Register
+	Servers  []Server
+	Request  core.Request  // the Key, MaxTTL, Set and Limit of every request
+	Limit    time.Duration // of the whole operation
+	Clock    clock.Clock
+	Worker   *Worker // restores the stores that prove to be incomplete
+
+	// Run sets the following fields.
+	Results    []Result // each server's latest response
+	Incomplete bool     // some store may lack values
+}
+
+// Result is a server's response. It is zero if none has arrived.
+type Result struct {
+	Outcome core.Outcome
+	Err     error
+	Took    time.Duration
+
+	pending bool          // a call is in flight
+	sent    clock.Instant // when that call was sent
+}
+
+// Run drives the register. The protocol requires it to finish well within MaxTTL; otherwise it
+// could count an acknowledgment from a store that has since lost the write and recovered.
+func (u *Operation) Run(ctx context.Context) error {
+	now := u.Clock.Now
+	limit := min(u.Limit, u.Request.MaxTTL/2)
+	u.Results = make([]Result, len(u.Servers))
+	end := now().Add(limit)
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	calls := context.WithoutCancel(ctx) // client libraries may close the connection of a canceled call
+	running, stop := context.WithCancel(calls)
+	defer stop()
+	replies := make(chan fanout.Reply[core.ValueAnswer], len(u.Servers))
+	for u.Register.Stage() == core.RegisterActive {
+		for _, c := range u.Register.Calls() {
+			u.Results[c.Store].pending, u.Results[c.Store].sent = true, now()
+			done := u.Worker.Track()
+			go func() { // ends with the response or the timeout
+				ctx, cancel := context.WithTimeout(calls, limit)
+				defer cancel()
+				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (core.ValueAnswer, error) {
+					a, err := swapValue(ctx, s, u.Request, c.Old, c.Put)
+					if err == nil && !a.Complete && u.awaitRaise(running, s) {
+						return swapValue(ctx, s, u.Request, c.Old, c.Put)
+					}
+					return a, err
+				})
+				done(reply.Err == nil && !reply.Value.Complete)
+				reply.Store = c.Store
+				replies <- reply
+			}()
+		}
+		if !u.Register.Waiting() {
+			return ErrNoQuorum
+		}
+		select {
+		case a := <-replies:
+			if now() > end { // the process was paused
+				return ErrNoQuorum
+			}
+			u.onReply(a)
+		case <-timer.C:
+			return ErrNoQuorum
+		case <-ctx.Done():
+			u.failOverdue(now())
+			return ErrNoQuorum
+		}
+	}
+	if u.Register.Stage() == core.RegisterOvertaken {
+		return ErrOvertaken
+	}
+	return nil
+}
+
+// awaitRaise waits for an incomplete server if a membership change is raising it, and reports
+// whether it has become complete. [Set.KeepComplete] needs three requests from the raise until it
+// has marked the server as complete again, and it raises all servers at the same time.
+func (u *Operation) awaitRaise(ctx context.Context, s Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, 3*u.Request.Limit)
+	defer cancel()
+	store := NewStore(s, u.Request, 0)
+	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, maxRaisePause) {
+		// The store limits the read. Canceling it could close the connection.
+		a, err := read(context.WithoutCancel(ctx), store, RecordKey)
+		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= u.Request.MaxTTL/2 {
+			return err == nil && a.Complete && ctx.Err() == nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+const maxRaisePause = 50 * time.Millisecond
+
+// failOverdue records a timeout for the calls that have exceeded the limit of a request, so that the
+// caller can distinguish hung servers from those that it did not wait for.
+func (u *Operation) failOverdue(now clock.Instant) {
+	for i, r := range u.Results {
+		if took := now.Sub(r.sent); r.pending && took >= u.Request.Limit {
+			u.Results[i] = Result{Outcome: core.Unknown, Err: fanout.CallTimeout(u.Request.Limit, false, nil), Took: took}
+		}
+	}
+}
+
+func (u *Operation) onReply(r fanout.Reply[core.ValueAnswer]) {
+	u.Results[r.Store] = Result{Outcome: u.Servers[r.Store].Outcome(r.Err), Err: r.Err, Took: r.Took}
+	if r.Err != nil {
+		u.Register.Fail(r.Store)
+		return
+	}
+	if !r.Value.Complete {
+		u.Incomplete = true
+		u.Results[r.Store] = Result{Outcome: core.Quarantined, Err: ErrIncomplete, Took: r.Took}
+	}
+	u.Register.Answer(r.Store, r.Value)
+}
