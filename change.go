@@ -126,7 +126,7 @@ func runChange(ctx context.Context, old *backend, to *Locker, c backendConfig, u
 	defer func() { _ = between.Close(ctx) }() // it holds no locks and owns no stores
 	joint := between.backend()
 	config := membership.Config{
-		From: joint.from, To: joint.to, Joint: joint.side(), Until: core.ChangeStage(until),
+		From: joint.from, To: joint.to, Joint: joint.side(), LowerMaxTTL: joint.ttlLimit(), Until: core.ChangeStage(until),
 		Stores: joint.changeStores(), Recovery: joint.recovery, Replicas: joint.replicas, Clock: to.defaults.clock,
 		Transport: &transport{set: joint.set, report: to.reports.emitRecovery}, Report: to.reports.emitRecovery,
 	}

@@ -29,6 +29,7 @@ type Side struct {
 // Config describes a membership change. Stores are numbered as the members of Joint.
 type Config struct {
 	From, To, Joint Side
+	LowerMaxTTL     time.Duration // of From and To
 	Until           core.ChangeStage
 	Stores          Stores
 	Hung            core.Set // stores that are known to time out
@@ -87,7 +88,7 @@ func Run(ctx context.Context, cfg Config) Result {
 	sets.Request.MaxTTL, sets.CallLimit, sets.ScanLimit = cfg.Stores.Request.MaxTTL, cfg.Stores.Request.Limit, core.ScanLimit
 	c.machine = core.NewSetChange(sets)
 	c.driver = driver.New(ctx, c.machine, c, &driver.Config{
-		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock, cfg.Until == core.ChangeOld},
+		Transport: changeTransport{cfg.Transport, &c.Stores, cfg.Replicas, cfg.Clock, cfg.Until == core.ChangeOld, cfg.LowerMaxTTL},
 		Stores:    len(cfg.Joint.Set.Members), Clock: cfg.Clock,
 	})
 	err := c.run(ctx)
@@ -214,6 +215,8 @@ type changeTransport struct {
 	replicas *replica.Set
 	clock    clock.Clock
 	abandons bool
+
+	quarantine time.Duration // the shortest that a client of either set starts
 }
 
 // Send implements [driver.Transport].
@@ -221,7 +224,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 	begin := time.Now()
 	send := func() { reply = t.Transport.Send(ctx, store, r) }
 	if r.Verb == core.Raise {
-		t.replicas.KeepComplete(ctx, store, t.clock, send)
+		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, send)
 		return reply
 	}
 	if send(); r.Verb == core.ReadSets && reply.Err == nil {

@@ -70,10 +70,10 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 // KeepComplete calls raise, which starts a new epoch in a store that has lost no data, and carries
 // the store's completeness over to that epoch. If that fails, the store is restored like any other.
 //
-// A store that loses data stays in quarantine for MaxTTL. So if it was complete before the raise and
-// is not in quarantine shortly afterwards, it has lost nothing in between. RaisedAt tells clients
-// that find it incomplete in the meantime to wait for it, and not to report a loss.
-func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, raise func()) {
+// A store that loses data stays in quarantine for at least the given time. So if it was complete before
+// the raise and is not in quarantine shortly afterwards, it has lost nothing in between. RaisedAt tells
+// clients that find it incomplete in the meantime to wait for it, and not to report a loss.
+func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, quarantine time.Duration, raise func()) {
 	store, start := s.Stores[i], c.Now()
 	complete := false
 	if store != nil {
@@ -89,7 +89,7 @@ func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, raise func
 		return nil
 	})
 	raise()
-	if e, err := store.Epoch(ctx); err == nil && !e.Quarantined && c.Now().Sub(start) < s.MaxTTL/2 {
+	if e, err := store.Epoch(ctx); err == nil && !e.Quarantined && c.Now().Sub(start) < quarantine/2 {
 		_ = store.MarkComplete(ctx, e.Base)
 	}
 }
