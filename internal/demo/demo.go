@@ -1,5 +1,6 @@
 // Package demo runs workers that contend for a lock while its stores fail, and checks that no two
 // workers hold it at the same time.
+// Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 package demo
 
 import (

@@ -1,4 +1,5 @@
 // Package display gives the CLI the engine's formats of holder labels and vote counts.
+// Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 package display
 
 import "github.com/quorumlock/quorum/internal/engine/display"

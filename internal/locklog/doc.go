@@ -1,5 +1,6 @@
 // Package locklog reads the JSON logs that quorum.Log writes and detects whether two processes
 // held a lock concurrently. It implements quorum check:
+// Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 //
 //	var logs locklog.Logs
 //	for _, file := range files {

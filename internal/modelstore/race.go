@@ -67,9 +67,6 @@ func (r *Race) Lost(ctx context.Context, took time.Duration) error {
 	}
 }
 
-// Crowded reports whether contention is so high that the call should give up for now.
-func (r *Race) Crowded() bool { return r.lost >= 5 }
-
 // Explain adds the number of conflicts to a timeout error.
 func (r *Race) Explain(err error) error {
 	if r.lost > 0 && errors.Is(err, context.DeadlineExceeded) {

@@ -2,6 +2,7 @@
 // and core.Refill as the production driver does, and each store is a model.Store. Messages, timers
 // and faults are events in a queue; there are no goroutines and no wall clock. Every random
 // decision comes from [Choices], so a seed always reproduces the same run:
+// Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 //
 //	report := sim.RunSeed(7, sim.Config{})
 //	fmt.Println(report) // statistics and violations

@@ -1,4 +1,5 @@
 // Package tlsfiles builds a client's TLS configuration from the PEM files in a DSN.
+// Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 //
 // The files are read again for new connections, so that they can be replaced under a running client.
 // While a file is missing or invalid, as it may be during a replacement, its last valid contents apply.
@@ -58,17 +59,6 @@ func Follow(current func() *url.URL, secure, ca string) (*Files, error) {
 		return nil, fmt.Errorf("%w: cert and key: %w", quorum.ErrInvalidOption, err)
 	}
 	return f, nil
-}
-
-// Config is like [Open] followed by [Files.Config], for a client that uses one configuration for all
-// connections. Such a client picks up a new client certificate, but not a new CA file. Released
-// versions of the store modules call it.
-func Config(dsn *url.URL, secure, ca string) (*tls.Config, error) {
-	f, err := Open(dsn, secure, ca)
-	if f == nil {
-		return nil, err
-	}
-	return f.Config(), nil
 }
 
 // Config returns a new configuration with the current contents of the files. Call it for each connection.
