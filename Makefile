@@ -12,7 +12,7 @@ SIM_TIME ?= 10m
 SEED ?= $(QUORUM_SIM_SEED)
 TTL ?= 3s
 
-.PHONY: help check cross test test-integration test-matrix soak race sim sim-protocol torture fuzz oldest bench benchmarks servers clean
+.PHONY: help check cross test test-integration test-matrix soak race sim sim-protocol torture fuzz oldest frozen bench benchmarks servers clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-18s%s\n", $$1, $$2 }'
@@ -68,6 +68,9 @@ fuzz: ## run every fuzz target for FUZZTIME (60s)
 
 oldest: ## vet the root module with the oldest supported Go version
 	GOTOOLCHAIN=go1.25.0 GOWORK=off go vet ./...
+
+frozen: ## record the internal symbols that released modules use; run it after a release
+	QUORUM_INTEGRATION=1 go test -count=1 -run '^TestUpdateFrozenList$$' ./internal/test/repocheck -update-frozen
 
 bench: ## compare with other libraries and rewrite bench/results and the README's table; ONLY=etcd selects a section
 	@scripts/servers git redis postgres pgbouncer etcd consul

@@ -35,6 +35,11 @@ func (s source) line(n ast.Node) int { return s.fset.Position(n.Pos()).Line }
 // sources parses every Go file of every module.
 func sources(t *testing.T) []source {
 	t.Helper()
+	return sourcesIn(t, token.NewFileSet())
+}
+
+func sourcesIn(t *testing.T, fset *token.FileSet) []source {
+	t.Helper()
 	var all []source
 	for _, name := range tree(t) {
 		if path.Ext(name) != ".go" {
@@ -44,7 +49,6 @@ func sources(t *testing.T) []source {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
