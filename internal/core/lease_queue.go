@@ -252,28 +252,6 @@ func (w *queueState) next() clock.Instant {
 	return at
 }
 
-func (w *queueState) clone() *queueState {
-	if w == nil {
-		return nil
-	}
-	c := *w
-	c.places = slices.Clone(w.places)
-	return &c
-}
-
-func (e *encoder) queueState(w *queueState) {
-	if w == nil {
-		return
-	}
-	e.num(int64(w.ready), int64(w.woken), w.maxCounter, flag(w.polledOthers), int64(w.roundTrip))
-	e.num(int64(w.failedRounds), w.ticketAhead)
-	e.at(w.loneTurnAt, w.restUntil, w.standBackAt)
-	for i := range w.places {
-		e.at(w.places[i].pollAt)
-		e.num(int64(w.places[i].emptyPolls), int64(w.places[i].rank))
-	}
-}
-
 // placeAnswer classifies a response by the lease's position in the store's queue.
 type placeAnswer uint8
 

@@ -1,9 +1,5 @@
 package core
 
-import (
-	"slices"
-)
-
 // Scratch is memory that a state machine needs only during an event or while calls are in flight.
 // A driver with many leases lends it to each lease for the duration of an event, which keeps held
 // leases small while they are idle.
@@ -60,21 +56,6 @@ func (q *Quorum) returnScratch() []Call {
 // active reports whether the member needs its inFlight.
 func (m *member) active() bool {
 	return m.busy || m.releaseDue || m.vote == pending || m.want != wantNothing
-}
-
-// pending returns the number of notices that have not been fetched.
-func (r *Scratch) pending() int {
-	if r == nil {
-		return 0
-	}
-	return len(r.notices)
-}
-
-func (r *Scratch) clone() *Scratch {
-	if r == nil {
-		return nil
-	}
-	return &Scratch{calls: slices.Clone(r.calls), notices: slices.Clone(r.notices)}
 }
 
 // The Append methods let a driver collect the output of each event in a reusable slice.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
 )
@@ -37,16 +36,6 @@ func (t *narrator) clientName(e *Event) string {
 }
 
 func (t *narrator) shows(what string) bool { return slices.Contains(t.s.Show, what) }
-
-// Token formats a token relative to the first token of the run, such as "7" or "2 steps + 7".
-func Token(token int64) string {
-	first := epoch / int64(core.StepPeriod/time.Microsecond)
-	steps, low := token>>core.StepBits-first, token&(1<<core.StepBits-1)
-	if steps == 0 {
-		return fmt.Sprint(low)
-	}
-	return fmt.Sprintf("%d steps + %d", steps, low)
-}
 
 func (t *narrator) line(e *Event) string {
 	name := t.clientName(e)
@@ -165,11 +154,6 @@ func (t *narrator) message(e *Event, name string) string {
 }
 
 var failureNames = [...]string{"", "held by another client", "quorum unavailable", "configuration mismatch", "acquisition outlived the TTL", "canceled"}
-
-var wakeNames = [...]string{"watch established", "vote released", "turn started", "next in queue", "watch ended"}
-
-// WakeName describes a kind of notification.
-func WakeName(k core.WakeKind) string { return wakeNames[k] }
 
 func (t *narrator) faultTargets(f *Fault) string {
 	text := ""

@@ -6,6 +6,8 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// The exhaustive searches use the methods in this file to copy states and to recognize visited ones.
+
 // Clone returns an independent copy that shares only immutable data.
 func (q *Quorum) Clone() *Quorum {
 	c := *q
@@ -161,4 +163,41 @@ func flag(b bool) int64 {
 		return 1
 	}
 	return 0
+}
+
+// pending returns the number of notices that have not been fetched.
+func (r *Scratch) pending() int {
+	if r == nil {
+		return 0
+	}
+	return len(r.notices)
+}
+
+func (r *Scratch) clone() *Scratch {
+	if r == nil {
+		return nil
+	}
+	return &Scratch{calls: slices.Clone(r.calls), notices: slices.Clone(r.notices)}
+}
+
+func (w *queueState) clone() *queueState {
+	if w == nil {
+		return nil
+	}
+	c := *w
+	c.places = slices.Clone(w.places)
+	return &c
+}
+
+func (e *encoder) queueState(w *queueState) {
+	if w == nil {
+		return
+	}
+	e.num(int64(w.ready), int64(w.woken), w.maxCounter, flag(w.polledOthers), int64(w.roundTrip))
+	e.num(int64(w.failedRounds), w.ticketAhead)
+	e.at(w.loneTurnAt, w.restUntil, w.standBackAt)
+	for i := range w.places {
+		e.at(w.places[i].pollAt)
+		e.num(int64(w.places[i].emptyPolls), int64(w.places[i].rank))
+	}
 }
