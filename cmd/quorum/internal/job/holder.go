@@ -49,12 +49,7 @@ func ConnectToParent() (*Holder, error) {
 	}
 	h := &Holder{parent: os.Getppid(), out: gob.NewEncoder(out), ended: make(chan int, 1)}
 	go func() { // ends with the process
-		messages := gob.NewDecoder(in)
-		for {
-			var m toHolder
-			if err := messages.Decode(&m); err != nil {
-				break
-			}
+		for m := range receive[toHolder](gob.NewDecoder(in)) {
 			h.ended <- m.Code
 		}
 		if !h.finished.Load() {
