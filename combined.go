@@ -33,7 +33,7 @@ type CombinedStore struct {
 	closing     sync.Once
 	closed      error        // the result of closing
 	maxTTL      atomic.Int64 // MaxTTL of the most recent Locker, for explain
-	differences sync.Map     // caches the results of explain by the store's reason
+	differences sync.Map     // caches the results of explain by the sets that a store serves
 }
 
 // Combine combines stores under a strategy. It performs no I/O. It returns an error if:
@@ -238,21 +238,24 @@ func (c *CombinedStore) find(shape *topology.Set) *CombinedStore {
 // unchanged.
 func (c *CombinedStore) explain(err error) error {
 	refused := (*RefusedError)(nil)
-	if err == nil || !errors.As(err, &refused) || refused.Outcome != OutcomeMismatch || c.maxTTL.Load() == 0 ||
-		!topology.NamesSets(refused.Reason) {
+	if err == nil || !errors.As(err, &refused) || refused.Outcome != OutcomeMismatch || c.maxTTL.Load() == 0 {
 		return err
 	}
-	text, known := c.differences.Load(refused.Reason)
+	served := cmp.Or(refused.served, topology.ParseServed(refused.Reason))
+	if served.N == 0 {
+		return err
+	}
+	text, known := c.differences.Load(served)
 	if !known {
 		strategies := []string{Consensus().String(), Unanimous().String()}
 		for k := range len(c.members) {
 			strategies = append(strategies, AtLeast(k+1).String())
 		}
-		text = c.shape.Difference(refused.Reason, time.Duration(c.maxTTL.Load()), strategies)
-		c.differences.Store(refused.Reason, text)
+		text = c.shape.Difference(served, time.Duration(c.maxTTL.Load()), strategies)
+		c.differences.Store(served, text)
 	}
 	explained := *refused
-	explained.Reason = text.(string)
+	explained.Reason, explained.served = text.(string), core.Sets{} // an enclosing set must not explain it again
 	return &explained
 }
 
@@ -330,7 +333,7 @@ func notHeldError(votes []Vote) error {
 		switch {
 		case !errors.As(vote.Err, &inner):
 		case inner.Outcome == OutcomeMismatch:
-			return &RefusedError{Outcome: OutcomeMismatch, Votes: votes, Reason: inner.Reason}
+			return &RefusedError{Outcome: OutcomeMismatch, Votes: votes, Reason: inner.Reason, served: inner.served}
 		case inner.Forced:
 			refused.Forced, refused.Label = true, inner.Label
 		}

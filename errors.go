@@ -87,6 +87,12 @@ type RefusedError struct {
 	// Reason explains other rejections, for example by naming the fingerprint that the store
 	// serves. It contains no secrets.
 	Reason string
+
+	served core.Sets // in a mismatch: the sets that the store serves, if it reported them
+}
+
+func init() {
+	core.AttachSets = func(rejection error, served core.Sets) { rejection.(*RefusedError).served = served }
 }
 
 // Error describes the rejection.

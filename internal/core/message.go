@@ -156,7 +156,7 @@ type Answer struct {
 	Server   string        // identifies the server
 	Reason   string        // for error messages
 	Step     StepReading
-	Sets     Sets  // for ReadSets: the sets that the store serves
+	Sets     Sets  // for ReadSets and in a mismatch: the sets that the store serves
 	Ticket   int64 // the owner's rank in the queue, or one to use in the other stores
 	Rank     int   // number of waiters ahead of the owner
 }

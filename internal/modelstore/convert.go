@@ -79,7 +79,7 @@ func Refusal(a *core.Answer, server string) error {
 	case core.Undelivered:
 		return quorum.Undelivered(fmt.Errorf("%w: %s", quorum.ErrInvalidOption, a.Reason))
 	}
-	return &quorum.RefusedError{
+	rejection := &quorum.RefusedError{
 		Outcome: quorum.Outcome(a.Outcome),
 		Label:   a.Label,
 		Left:    a.Left,
@@ -92,6 +92,8 @@ func Refusal(a *core.Answer, server string) error {
 		Rank:    a.Rank,
 		Reason:  a.Reason,
 	}
+	core.AttachSets(rejection, a.Sets)
+	return rejection
 }
 
 // grant converts a model response to a grant.

@@ -148,7 +148,7 @@ func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, er
 	var mismatch error
 	err = s.backend.View(ctx, r.Key, func(rec *model.Record, name *model.Name, now model.Time) {
 		if !rec.Admits(uint64(r.Set)) {
-			mismatch = s.rejection(core.Answer{Outcome: core.Mismatch, Reason: "it serves " + rec.Sets().String()})
+			mismatch = s.rejection(core.Answer{Outcome: core.Mismatch, Sets: rec.Sets(), Reason: "it serves " + rec.Sets().String()})
 			return
 		}
 		state.Quarantine = rec.Standing != model.Voting

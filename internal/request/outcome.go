@@ -1,9 +1,13 @@
 package request
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // ParseRejection returns the outcome that a Redis script or a PostgreSQL function reports with word.
@@ -24,8 +28,20 @@ func ParseRejection(word string) (outcome quorum.Outcome, ok bool) {
 	return quorum.OutcomeUnknown, false
 }
 
-// MismatchReason returns the Reason of a configuration mismatch. The wording must not change,
-// because Lockers extract the fingerprints from it.
+// DescribeMismatch completes the rejection of a request for the set requested. served is from the
+// reply of a Redis script or a PostgreSQL function: one hexadecimal fingerprint, or two joined by " and ".
+func DescribeMismatch(e *quorum.RefusedError, served string, requested quorum.Fingerprint) {
+	e.Reason = MismatchReason(served, requested)
+	first, second, _ := strings.Cut(served, " and ")
+	a, errA := strconv.ParseUint(first, 16, 64)
+	b, errB := strconv.ParseUint(cmp.Or(second, first), 16, 64)
+	if errA == nil && errB == nil {
+		core.AttachSets(e, core.SetsOf(a, b))
+	}
+}
+
+// MismatchReason returns the Reason of a configuration mismatch. Released stores call it instead of
+// [DescribeMismatch], so a Locker must still be able to extract the fingerprints from its wording.
 func MismatchReason(served string, requested quorum.Fingerprint) string {
 	return fmt.Sprintf("it serves the set %s and was asked for %v: do all clients list the same stores, strategy and MaxTTL?",
 		served, requested)

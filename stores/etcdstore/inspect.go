@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/modelstore"
 	"github.com/quorumlock/quorum/internal/request"
@@ -39,9 +40,8 @@ func (s *Store) inspect(ctx context.Context, r *quorum.Request) (quorum.State, e
 		return quorum.State{}, explain(err)
 	}
 	if !snap.record.Admits(uint64(r.Set)) {
-		return quorum.State{}, &quorum.RefusedError{
-			Outcome: quorum.OutcomeMismatch, Server: snap.server, Reason: "it serves " + snap.record.Sets().String(),
-		}
+		served := snap.record.Sets()
+		return quorum.State{}, modelstore.Refusal(&core.Answer{Outcome: core.Mismatch, Sets: served, Reason: "it serves " + served.String()}, snap.server)
 	}
 	state := quorum.State{
 		Counter:    snap.name.Counter,

@@ -242,7 +242,7 @@ func (s *Store) rejection(v request.Verb, r *quorum.Request, a *reply) error {
 	case !ok:
 		return s.member.Wrap(v, r.Key, fmt.Errorf("unexpected server response %q", a.word))
 	case e.Outcome == quorum.OutcomeMismatch:
-		e.Reason = request.MismatchReason(fmt.Sprintf("%016s", a.reason), r.Set)
+		request.DescribeMismatch(e, fmt.Sprintf("%016s", a.reason), r.Set)
 	}
 	return e
 }

@@ -207,7 +207,7 @@ func (s *Store) parseRejection(v verb, r *quorum.Request, f fields, scripts *scr
 		return s.wrap(v, r.Key, unknownReply(f.word(0)))
 	}
 	if e.Outcome == quorum.OutcomeMismatch {
-		e.Reason = request.MismatchReason(e.Reason, r.Set)
+		request.DescribeMismatch(e, e.Reason, r.Set)
 	}
 	if f.err != nil {
 		return s.wrap(v, r.Key, f.err)

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -9,44 +10,47 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/display"
 )
 
-var fingerprintText = regexp.MustCompile(`\b[0-9a-f]{16}\b`)
-
-// NamesSets reports whether the reason for a mismatch names the sets that the store serves.
-// Released store modules report their fingerprints only in this text, so it must be parsed.
-func NamesSets(reason string) bool { return strings.HasPrefix(reason, "it serves the set") }
-
-// Difference describes how the set named in a store's reason differs from s with the given MaxTTL.
-// A store knows only the fingerprint of its set, so Difference compares it with the fingerprints
-// of common misconfigurations, including the strategies in alternatives.
-func (s *Set) Difference(reason string, maxTTL time.Duration, alternatives []string) string {
-	reason, _, _ = strings.Cut(reason, " was asked for ")
-	var served []uint64
-	for _, text := range fingerprintText.FindAllString(reason, -1) {
-		fingerprint, _ := strconv.ParseUint(text, 16, 64)
-		served = append(served, fingerprint)
-	}
+// Difference describes how the sets that a store serves differ from s with the given MaxTTL. A store
+// knows only their fingerprints, so Difference compares those with the fingerprints of common
+// misconfigurations, including the strategies in alternatives.
+func (s *Set) Difference(served core.Sets, maxTTL time.Duration, alternatives []string) string {
 	unknown := "the stores, their names (?name= in a DSN), the strategy or MaxTTL differ"
-	if len(served) == 2 {
-		if served[0] != ^served[1] { // a complement only marks a finished change that some store missed
+	if served.N == 2 {
+		if served.Of[0] != ^served.Of[1] { // a complement only marks a finished change that some store missed
 			return "a membership change is in progress, and this client does not have the new set"
 		}
 		unknown = "the set of stores has changed, and this client does not have the current one"
 	}
-	if len(served) == 0 || s.Nested() {
+	if s.Nested() {
 		return unknown
 	}
-	if len(served) == 1 && len(s.Members) <= maxSubsetMembers { // likelySets rules out the other common causes
+	if served.N == 1 && len(s.Members) <= maxSubsetMembers { // likelySets rules out the other common causes
 		unknown = "probably configured for a set with a store that this client does not list, or lists under another name (?name= in a DSN)"
 	}
 	for _, other := range s.likelySets(maxTTL, alternatives) {
-		if slices.Contains(served, other.fingerprint()) {
+		if served.Has(other.fingerprint()) {
 			return other.text
 		}
 	}
 	return unknown
+}
+
+var servedText = regexp.MustCompile(`^it serves the sets? ([0-9a-f]{16})(?: and ([0-9a-f]{16}))?\b`)
+
+// ParseServed returns the sets that the reason for a mismatch names, if any. It exists only for
+// released store modules, which report them in this text and do not call [core.AttachSets].
+func ParseServed(reason string) core.Sets {
+	found := servedText.FindStringSubmatch(reason)
+	if found == nil {
+		return core.Sets{}
+	}
+	first, _ := strconv.ParseUint(found[1], 16, 64)
+	second, _ := strconv.ParseUint(cmp.Or(found[2], found[1]), 16, 64)
+	return core.SetsOf(first, second)
 }
 
 // maxSubsetMembers is the size of the largest set whose subsets are among its likely sets.
