@@ -164,18 +164,7 @@ func TestQueueRoundTrips(t *testing.T) {
 
 func TestInspectReportsWaitersAndEvictedOwners(t *testing.T) {
 	_, _, s := fresh(t)
-	holder, force := queuedRequest(owner(), 1), queuedRequest(owner(), 4)
-	mustAcquire(t, s, holder)
-	for _, waiter := range []quorum.Request{queuedRequest(owner(), 3), queuedRequest(owner(), 2)} {
-		_, err := s.Acquire(t.Context(), waiter)
-		wantOutcome(t, err, quorum.OutcomeContended)
-	}
-	force.Kind, force.Wait, force.Label = quorum.KindForce, quorum.WaitNone, "the operator"
-	mustAcquire(t, s, force)
-	state, err := s.Inspect(t.Context(), force)
-	if err != nil || state.Waiting != 2 || !state.WaitingSince.Equal(time.UnixMicro(2)) || state.Forced[holder.Owner.Digest()] != force.Label {
-		t.Errorf("Inspect = %+v, %v", state, err)
-	}
+	acceptance.InspectWaiters(t, s, func(ticket int64) quorum.Request { return queuedRequest(owner(), ticket) })
 }
 
 // Waiters that join concurrently do not conflict.

@@ -3,7 +3,6 @@
 package filestore
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
 // roleEnv makes the test binary run as a helper process. Its value is a role and a directory.
@@ -170,24 +170,7 @@ func TestLeaseOfKilledProcessExpires(t *testing.T) {
 	last := map[string]int64{}
 	for round := range 8 {
 		cmd, out := start(t, "hammer", dir)
-		lines := bufio.NewScanner(out)
-		for n := 0; lines.Scan(); n++ {
-			key, text, _ := strings.Cut(lines.Text(), " ")
-			token, err := strconv.ParseInt(text, 10, 64)
-			if err != nil {
-				break // the kill truncated this line
-			}
-			if token <= last[key] {
-				t.Fatalf("round %d: token %d of key %s is not above %d", round, token, key, last[key])
-			}
-			last[key] = token
-			if n == 20+7*round {
-				if err := cmd.Process.Kill(); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		_ = cmd.Wait()
+		acceptance.KillAfter(t, cmd, out, 20+7*round, last)
 		for key := range last {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			r := newRequest("key " + key)

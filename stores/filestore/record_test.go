@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
 // rebooted returns the machine after a reboot, with a new boot ID, a reset uptime and the given
@@ -31,37 +32,10 @@ func rebooted(t *testing.T, wall time.Time) *machine {
 }
 
 func TestRebootEndsLeasesAndTokensIncrease(t *testing.T) {
-	for what, wall := range map[string]time.Time{
-		"later":              time.Now().Add(time.Hour),
-		"same time":          time.Now(),
-		"clock reset":        time.Unix(0, 0),
-		"clock years behind": time.Now().AddDate(-3, 0, 0),
-	} {
-		t.Run(what, func(t *testing.T) {
-			dir := newDir(t)
-			r := newRequest("report")
-			s := open(t, dir, clock.System())
-			old := acquire(t, s, r)
-
-			after := openOn(t, rebooted(t, wall), dir)
-			if st, err := after.Inspect(context.Background(), r); err != nil || len(st.Holders) != 0 || st.Quarantine {
-				t.Fatalf("Inspect after the reboot = %+v, %v; want no holder and no quarantine", st, err)
-			}
-			if _, err := after.Extend(context.Background(), r); !errors.Is(err, quorum.ErrNotHeld) {
-				t.Fatalf("Extend of a lease from before the reboot = %v, want ErrNotHeld", err)
-			}
-			g := acquire(t, after, newRequest("report"))
-			if g.Token <= old.Token {
-				t.Errorf("token %d after the reboot, want more than %d", g.Token, old.Token)
-			}
-			if g.Previous != quorum.PreviousExpired {
-				t.Errorf("previous holder = %v, want expired because of the reboot", g.Previous)
-			}
-			if other := acquire(t, after, newRequest("other")); other.Token <= old.Token {
-				t.Errorf("the first token of a new key is %d, want more than %d", other.Token, old.Token)
-			}
-		})
-	}
+	acceptance.Reboot(t, newRequest, func(t *testing.T, wall time.Time) (quorum.Store, func() acceptance.Inspectable) {
+		dir := newDir(t)
+		return open(t, dir, clock.System()), func() acceptance.Inspectable { return openOn(t, rebooted(t, wall), dir) }
+	})
 }
 
 // Only the record is synced, so key files may be stale or torn after a power failure.
@@ -138,35 +112,14 @@ func TestFilesOfEarlierBootsAreRemoved(t *testing.T) {
 
 // Neither the wall clock nor the time zone has any effect.
 func TestWallClockDoesNotAffectExpiry(t *testing.T) {
-	for what, turn := range map[string]time.Duration{
-		"three minutes ahead": 180 * time.Second, "three minutes behind": -180 * time.Second,
-		"an hour behind": -time.Hour, "years ahead": 50_000 * time.Hour, "years behind": -200_000 * time.Hour,
-	} {
-		t.Run(what, func(t *testing.T) {
-			dir := newDir(t)
-			c := &clock.Manual{}
-			a := open(t, dir, c)
-			r := newRequest("report")
-			r.TTL = maxTTL
-			first := acquire(t, a, r)
-			skewed := testMachine(t, c)
-			skewed.wall = func() time.Time { return time.Now().In(time.FixedZone("x", 3*3600)).Add(turn) }
-			b := openOn(t, skewed, dir)
-			for range 29 {
-				c.Advance(2 * time.Second)
-				wantHeld(t, b, "report")
-			}
-			if _, err := a.Extend(context.Background(), r); err != nil {
-				t.Fatalf("Extend by the holder: %v", err)
-			}
-			c.Advance(maxTTL - time.Microsecond)
-			wantHeld(t, b, "report")
-			c.Advance(time.Microsecond)
-			if g := acquire(t, b, newRequest("report")); g.Token <= first.Token {
-				t.Errorf("token %d, want more than %d", g.Token, first.Token)
-			}
-		})
-	}
+	acceptance.WallClockSkew(t, newRequest, func(t *testing.T, now *clock.Manual) (quorum.Store, func(func() time.Time) quorum.Store) {
+		dir := newDir(t)
+		return open(t, dir, now), func(wall func() time.Time) quorum.Store {
+			skewed := testMachine(t, now)
+			skewed.wall = wall
+			return openOn(t, skewed, dir)
+		}
+	})
 }
 
 func nameFile(t *testing.T, s *Store, key string) string {

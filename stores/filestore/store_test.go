@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
 func TestStoresOfOneProcessExcludeEachOther(t *testing.T) {
@@ -200,34 +200,11 @@ func TestNewRejectsInvalidOptions(t *testing.T) {
 func TestOpener(t *testing.T) {
 	dir := newDir(t)
 	t.Chdir(filepath.Dir(dir))
-	for dsn, want := range map[string]string{
+	acceptance.LocalDSNs(t, Opener(), dir, func(s quorum.Store) string { return s.(*Store).dir.path }, map[string]string{
 		"file:" + dir: "", "file://" + dir: "", "file://localhost" + dir: "", "file:locks": "", "file:loc%6Bs": "",
 		"file://other" + dir: "not on other", "file:" + dir + "?name=host&x=1": "no parameter", "file:" + dir + "#x": "fragment",
 		"file://user@localhost" + dir: "user", "file:": "needs a name",
-	} {
-		u, err := url.Parse(dsn)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if u.RawQuery == "" {
-			u.RawQuery = "name=host"
-		}
-		s, err := Opener().Open(context.Background(), u)
-		if want != "" {
-			if !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: got %v, want ErrInvalidOption that contains %q", dsn, err, want)
-			}
-			continue
-		}
-		if err != nil {
-			t.Errorf("%s: %v", dsn, err)
-			continue
-		}
-		if got := s.(*Store).dir.path; got != dir || s.Name() != "host" {
-			t.Errorf("%s: store %s in %s, want host in %s", dsn, s.Name(), got, dir)
-		}
-		_ = s.(*Store).Close()
-	}
+	})
 }
 
 // A directory with unrelated files, such as /etc, was probably specified by accident.

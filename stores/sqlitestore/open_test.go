@@ -3,7 +3,6 @@
 package sqlitestore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,42 +15,18 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
 func TestOpener(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a?b #%.db")
 	escaped := (&url.URL{Path: path}).String()
 	t.Chdir(filepath.Dir(path))
-	for dsn, want := range map[string]string{
+	acceptance.LocalDSNs(t, Opener(), path, func(s quorum.Store) string { return s.(*Store).file.path }, map[string]string{
 		"sqlite:" + escaped: "", "sqlite://" + escaped: "", "sqlite://localhost" + escaped: "", "sqlite:a%3Fb%20%23%25.db": "",
 		"sqlite://other/" + escaped: "not on other", "sqlite:" + escaped + "?name=host&x=1": "no parameter",
 		"sqlite:" + escaped + "#x": "fragment", "sqlite://user@localhost" + escaped: "user", "sqlite:": "needs the path",
-	} {
-		u, err := url.Parse(dsn)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if u.RawQuery == "" {
-			u.RawQuery = "name=host"
-		}
-		s, err := Opener().Open(context.Background(), u)
-		if want != "" {
-			if !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: got %v, want ErrInvalidOption that contains %q", dsn, err, want)
-			}
-			continue
-		}
-		if err != nil {
-			t.Errorf("%s: %v", dsn, err)
-			continue
-		}
-		if got := s.(*Store).file.path; got != path || s.Name() != "host" {
-			t.Errorf("%s: store %s in %s, want host in %s", dsn, s.Name(), got, path)
-		}
-		if err := s.(*Store).Close(); err != nil {
-			t.Error(err)
-		}
-	}
+	})
 }
 
 func TestNewFileIsPrivate(t *testing.T) {

@@ -121,24 +121,7 @@ func TestLeaseOfKilledProcessExpires(t *testing.T) {
 			last := map[string]int64{}
 			for round := range 6 {
 				cmd, out := start(t, "hammer", path)
-				lines := bufio.NewScanner(out)
-				for n := 0; lines.Scan(); n++ {
-					key, text, _ := strings.Cut(lines.Text(), " ")
-					token, err := strconv.ParseInt(text, 10, 64)
-					if err != nil {
-						break // the kill truncated this line
-					}
-					if token <= last[key] {
-						t.Fatalf("round %d: token %d of key %s is not above %d", round, token, key, last[key])
-					}
-					last[key] = token
-					if n == 20+7*round {
-						if err := cmd.Process.Kill(); err != nil {
-							t.Fatal(err)
-						}
-					}
-				}
-				_ = cmd.Wait()
+				acceptance.KillAfter(t, cmd, out, 20+7*round, last)
 				for key := range last {
 					var g quorum.Grant
 					r := newRequest("key " + key)

@@ -3,7 +3,6 @@
 package sqlitestore
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -28,31 +27,10 @@ func rebooted(t *testing.T, boot string, wall time.Time) *machine {
 }
 
 func TestRebootEndsLeasesAndTokensIncrease(t *testing.T) {
-	for what, wall := range map[string]time.Time{
-		"later":              time.Now().Add(time.Hour),
-		"same time":          time.Now(),
-		"clock reset":        time.Unix(0, 0),
-		"clock years behind": time.Now().AddDate(-3, 0, 0),
-	} {
-		t.Run(what, func(t *testing.T) {
-			s := fresh(t, clock.System())
-			r, old := acquire(t, s, "report")
-			after := open(t, rebooted(t, "b", wall), s.file.path)
-			if st, err := after.Inspect(t.Context(), r); err != nil || len(st.Holders) != 0 || st.Quarantine {
-				t.Fatalf("Inspect after the reboot = %+v, %v; want no holder and no quarantine", st, err)
-			}
-			if _, err := after.Extend(t.Context(), r); !errors.Is(err, quorum.ErrNotHeld) {
-				t.Fatalf("Extend of a lease from before the reboot = %v, want ErrNotHeld", err)
-			}
-			_, g := acquire(t, after, "report")
-			if g.Token <= old.Token || g.Previous != quorum.PreviousExpired {
-				t.Errorf("token %d after %d, previous holder %v; want a higher token and a holder that expired with the reboot", g.Token, old.Token, g.Previous)
-			}
-			if _, other := acquire(t, after, "other"); other.Token <= old.Token {
-				t.Errorf("the first token of a new key is %d, want more than %d", other.Token, old.Token)
-			}
-		})
-	}
+	acceptance.Reboot(t, newRequest, func(t *testing.T, wall time.Time) (quorum.Store, func() acceptance.Inspectable) {
+		s := fresh(t, clock.System())
+		return s, func() acceptance.Inspectable { return open(t, rebooted(t, "b", wall), s.file.path) }
+	})
 }
 
 // A power failure may undo the latest commits, except those that changed the record.
@@ -122,32 +100,14 @@ func TestRowsOfEarlierBootsAreDropped(t *testing.T) {
 
 // No lock depends on the wall clock, or on its time zone.
 func TestWallClockDoesNotAffectExpiry(t *testing.T) {
-	for what, turn := range map[string]time.Duration{
-		"three minutes ahead": 180 * time.Second, "three minutes behind": -180 * time.Second,
-		"an hour behind": -time.Hour, "years ahead": 50_000 * time.Hour, "years behind": -200_000 * time.Hour,
-	} {
-		t.Run(what, func(t *testing.T) {
-			now := &clock.Manual{}
-			a := fresh(t, now)
-			r := newRequest("report")
-			r.TTL = maxTTL
-			first := acceptance.MustAcquire(t, a, r)
+	acceptance.WallClockSkew(t, newRequest, func(t *testing.T, now *clock.Manual) (quorum.Store, func(func() time.Time) quorum.Store) {
+		s := fresh(t, now)
+		return s, func(wall func() time.Time) quorum.Store {
 			skewed := testMachine(t, now)
-			skewed.wall = func() time.Time { return time.Now().In(time.FixedZone("x", 3*3600)).Add(turn) }
-			b := open(t, skewed, a.file.path)
-			for range 5 {
-				now.Advance(11 * time.Second)
-				wantHeld(t, b, "report")
-			}
-			acceptance.MustExtend(t, a, r)
-			now.Advance(maxTTL - time.Microsecond)
-			wantHeld(t, b, "report")
-			now.Advance(time.Microsecond)
-			if _, g := acquire(t, b, "report"); g.Token <= first.Token {
-				t.Errorf("token %d, want more than %d", g.Token, first.Token)
-			}
-		})
-	}
+			skewed.wall = wall
+			return open(t, skewed, s.file.path)
+		}
+	})
 }
 
 // On a network file system, a different boot ID may belong to another machine whose holders are
