@@ -1,17 +1,13 @@
 package scenario
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"regexp"
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
@@ -72,23 +68,21 @@ type workload struct {
 // oneOrMore is a YAML value that is either a string or a list of strings.
 type oneOrMore []string
 
-func (n *oneOrMore) UnmarshalYAML(unmarshal func(any) error) error {
-	one := ""
-	if unmarshal(&one) == nil {
-		*n = oneOrMore{one}
+func (n *oneOrMore) decode(f field) error {
+	if f.Kind == yaml.ScalarNode {
+		*n = oneOrMore{f.Value}
 		return nil
 	}
-	return unmarshal((*[]string)(n))
+	return f.decode((*[]string)(n))
 }
 
 // duration is a YAML value such as 1.5s or 200ms.
 type duration time.Duration
 
-func (d *duration) UnmarshalYAML(n ast.Node) error {
-	text := n.GetToken().Value
-	v, err := ParseTime(text)
+func (d *duration) UnmarshalText(text []byte) error {
+	v, err := ParseTime(string(text))
 	if err != nil {
-		return fieldError(n, fmt.Errorf("%q is not a duration such as 1.5s or 200ms", text))
+		return fmt.Errorf("%q is not a duration such as 1.5s or 200ms", text)
 	}
 	*d = duration(v)
 	return nil
@@ -97,18 +91,10 @@ func (d *duration) UnmarshalYAML(n ast.Node) error {
 // percent is a YAML value such as 2.5%, stored in parts per million.
 type percent uint64
 
-func (p *percent) UnmarshalYAML(n ast.Node) error {
-	ppm, err := ParseShare(n.GetToken().Value)
-	if err != nil {
-		return fieldError(n, err)
-	}
+func (p *percent) UnmarshalText(text []byte) error {
+	ppm, err := ParseShare(string(text))
 	*p = percent(ppm)
-	return nil
-}
-
-// fieldError annotates err with the field and position of a node.
-func fieldError(n ast.Node, err error) error {
-	return &yaml.SyntaxError{Message: strings.TrimPrefix(n.GetPath(), "$.") + ": " + err.Error(), Token: n.GetToken()}
+	return err
 }
 
 // Parse parses a scenario. Its errors name the invalid field or line.
@@ -118,19 +104,13 @@ func Parse(text []byte) (*File, error) { return parse(text, false) }
 func ParseRedlock(text []byte) (*File, error) { return parse(text, true) }
 
 func parse(text []byte, redlock bool) (*File, error) {
-	f := &File{}
-	text = []byte(machinestores.PlainText(text))
-	err := checkComplexity(string(text))
-	if err == nil {
-		err = yaml.NewDecoder(bytes.NewReader(text), yaml.Strict()).Decode(f)
-	}
-	switch {
-	case errors.Is(err, errTooComplex):
-		return nil, err
-	case errors.Is(err, io.EOF):
-		return nil, errors.New("the file is empty")
-	case err != nil: // CLI messages are single lines
-		return nil, errors.New(positionPrefix.ReplaceAllString(strings.TrimSpace(yaml.FormatError(err, false, false)), "line $1: "))
+	plain := machinestores.PlainText(text)
+	f, err := decodeFile(plain)
+	if err != nil {
+		var again error
+		if f, again = decodeFile(repair(plain)); again != nil {
+			return nil, err
+		}
 	}
 	if redlock {
 		f.Order, f.Mistake = "all-at-once", []string{"redlock"}
@@ -141,8 +121,14 @@ func parse(text []byte, redlock bool) (*File, error) {
 	return f, nil
 }
 
-// positionPrefix matches the line and column prefix of the YAML library's errors.
-var positionPrefix = regexp.MustCompile(`^\[(\d+):\d+\] `)
+func decodeFile(text string) (*File, error) {
+	root, err := parseYAML(text)
+	if err != nil {
+		return nil, err
+	}
+	f := &File{}
+	return f, field{Node: root}.decode(f)
+}
 
 // build derives the simulator's configuration.
 func (f *File) build() error {

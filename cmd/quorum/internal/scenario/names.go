@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/sim"
 )
@@ -17,12 +19,15 @@ type names struct {
 	list []string // nil if there is only a number
 }
 
-func (a *names) UnmarshalYAML(unmarshal func(any) error) error {
-	err := unmarshal(&a.n)
-	if err != nil && unmarshal(&a.list) == nil {
-		a.n, err = len(a.list), nil
+func (a *names) decode(f field) error {
+	if f.Kind == yaml.SequenceNode {
+		a.n = len(f.Content)
+		return f.decode(&a.list)
 	}
-	return err
+	if f.decode(&a.n) != nil {
+		return f.errorf("expected a number or a list of names")
+	}
+	return nil
 }
 
 // check validates and returns the count, which defaults to ifZero.
