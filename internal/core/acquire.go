@@ -92,6 +92,11 @@ func (q *Quorum) ask(now clock.Instant) {
 func (q *Quorum) concede(now clock.Instant) {
 	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notAsked })
 	doubtful := unheard & q.membersWhere(func(m *member) bool { return m.failing })
+	for i := range q.members {
+		if q.waitsForOldQuorum(i) {
+			doubtful = doubtful.Without(i)
+		}
+	}
 	if doubtful == 0 || q.cfg.Rule.Met((q.mayGrant()|unheard)&^doubtful) {
 		q.fail(now, FailureHeld)
 		return
