@@ -79,6 +79,8 @@ func (q *Quorum) ask(now clock.Instant) {
 		switch why := q.failureReason(); {
 		case why == FailureNoQuorum && v.open != 0 && q.servesOthers(v.open):
 			q.askMore(now, v.usable) // their responses distinguish an outage from a configuration mismatch
+		case why == FailureHeld && !q.turnsOnly:
+			q.concede(now)
 		case why != FailureNoQuorum || q.awaited() == 0 || q.outage(): // otherwise even a slow store may still report a holder
 			q.fail(now, why)
 		}
