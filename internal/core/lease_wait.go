@@ -59,8 +59,8 @@ func (l *Lease) Park(now clock.Instant) {
 		return
 	}
 	l.startClocks(now)
-	if l.retryAt != Never && l.queue != nil {
-		l.q.attempt++ // the lease now polls the queues, and its rollback may leave tombstones for the failed attempt
+	if l.retryAt != Never && l.cfg.Queues {
+		l.q.attempt++ // the lease may now poll the queues, and its rollback may leave tombstones for the failed attempt
 	}
 	l.retryAt = Never
 	l.settle(now)
