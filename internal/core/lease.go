@@ -279,6 +279,9 @@ func (l *Lease) finish(now clock.Instant, why End) {
 	if why == EndWaitLimit && l.q.turnStalled() {
 		l.lastFailure = FailureNoQuorum
 	}
+	if l.inQueue() && l.q.entry.ticket == 0 {
+		l.q.fail(now, FailureAbandoned) // its polls have replaced the rollback of its attempt
+	}
 	l.q.Abandon(now)
 	l.stage, l.end, l.rollBackUntil = StageRollingBack, why, now.Add(rollBackGrace)
 }
