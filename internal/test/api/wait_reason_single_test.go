@@ -59,3 +59,16 @@ func TestSingleAttemptReportsAKnownOutage(t *testing.T) {
 		})
 	}
 }
+
+// Each attempt uses a new Locker, as each run of the CLI does, so no later attempt corrects its error.
+func TestFirstAttemptOfALockerReportsAnOutage(t *testing.T) {
+	duringOutageWithWaiter(t, func(t *testing.T, b *bed) {
+		b.refuseAfterFirstResponse()
+		for n := range 3 {
+			if _, err := b.locker().TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrNoQuorum) {
+				t.Errorf("the lock is free and two of three stores refuse connections, but attempt %d = %v", n, err)
+			}
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
