@@ -89,25 +89,38 @@ func (q *Quorum) ask(now clock.Instant) {
 	}
 }
 
-// concede fails the attempt as contention without waiting for the other stores. If too many of them
-// failed their previous call, it first queries those, because the rejection may hide an outage.
+// concede fails the attempt as contention without waiting for the other stores, unless a quorum would
+// need doubtful ones. The rejection may then hide an outage, so it waits for their responses.
 func (q *Quorum) concede(now clock.Instant) {
 	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notAsked })
-	doubtful := unheard & q.membersWhere(func(m *member) bool { return m.failing })
-	for i := range q.members {
-		if q.waitsForOldQuorum(i) {
-			doubtful = doubtful.Without(i)
-		}
-	}
+	doubtful := unheard & q.doubtful()
 	if doubtful == 0 || q.cfg.Rule.Met((q.mayGrant()|unheard)&^doubtful) {
 		q.fail(now, FailureHeld)
 		return
 	}
-	for i := range q.members {
-		if doubtful.Has(i) && q.members[i].vote == notAsked {
+	for n := range q.members {
+		due := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp && !m.failing })
+		if q.cfg.Rule.Met(q.mayGrant()&^doubtful | due) {
+			return
+		}
+		if i := q.identity.Ranking.At(n); doubtful.Has(i) && q.members[i].vote == notAsked {
 			q.requestVote(now, i)
 		}
 	}
+}
+
+// doubtful returns the stores that cannot be presumed to work, because their previous call failed or
+// they have never responded. A waiter presumes the latter to work, since its polls correct the result,
+// and so does an order that queries the stores one by one.
+func (q *Quorum) doubtful() (stores Set) {
+	for i := range q.members {
+		m := &q.members[i]
+		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues
+		if (m.failing || untried) && !q.waitsForOldQuorum(i) {
+			stores = stores.With(i)
+		}
+	}
+	return stores
 }
 
 // askSpares adds the stores in which the lease never queued to the attempt, once a store that gave

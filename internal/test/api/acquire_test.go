@@ -277,8 +277,8 @@ func TestVotesOnSuccessAndFailure(t *testing.T) {
 		if !errors.As(err, &op) || len(op.Votes) != 5 {
 			t.Fatalf("%v does not have five votes", err)
 		}
-		want := []quorum.Outcome{quorum.OutcomeContended, quorum.OutcomeUnknown, quorum.OutcomeUnknown, // the third response was not awaited
-			quorum.OutcomeNotAsked, quorum.OutcomeNotAsked}
+		want := []quorum.Outcome{quorum.OutcomeContended, quorum.OutcomeUnknown, quorum.OutcomeContended,
+			quorum.OutcomeContended, quorum.OutcomeNotAsked} // three responses rule out an outage
 		for n, i := range order {
 			if op.Votes[i].Outcome != want[n] {
 				t.Errorf("failed vote at query position %d is %v, want %v", n+1, op.Votes[i].Outcome, want[n])
