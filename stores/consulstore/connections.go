@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -75,7 +77,18 @@ func (s *Store) listKeys(ctx context.Context, prefix, separator string) (keys []
 		keys, meta, err = s.client.KV().Keys(prefix, separator, s.query(ctx))
 		return checkListing(meta, err)
 	})
-	return keys, err
+	if err != nil || len(keys) > 0 {
+		return keys, err
+	}
+	pairs, err := s.confirmEmpty(ctx, prefix)
+	for _, pair := range pairs {
+		key := pair.Key
+		if first, _, found := strings.Cut(strings.TrimPrefix(key, prefix), separator); found && separator != "" {
+			key = prefix + first + separator
+		}
+		keys = append(keys, key)
+	}
+	return slices.Compact(keys), err
 }
 
 // listPairs returns the keys that start with prefix, with their values.
@@ -88,7 +101,20 @@ func (s *Store) listPairs(ctx context.Context, prefix string) (pairs api.KVPairs
 		pairs, meta, err = s.client.KV().List(prefix, s.query(ctx))
 		return checkListing(meta, err)
 	})
-	return pairs, err
+	if err != nil || len(pairs) > 0 {
+		return pairs, err
+	}
+	return s.confirmEmpty(ctx, prefix)
+}
+
+// confirmEmpty repeats an empty listing as a transaction, and returns the keys that it finds. Consul does not
+// report omitted keys to a request without an ACL token, but [Store.sendRead] detects a filtered transaction.
+func (s *Store) confirmEmpty(ctx context.Context, prefix string) (api.KVPairs, error) {
+	t := s.getTree(strings.TrimPrefix(prefix, s.prefix))
+	if err := s.execute(ctx, t); err != nil { // a batch cannot contain nested directories
+		return nil, err
+	}
+	return t.results, t.rejection
 }
 
 // checkListing returns the error of a listing. Consul omits the keys that the ACL token may not read
