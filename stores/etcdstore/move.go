@@ -50,7 +50,8 @@ func (c *call) mustAnnounce(p *plan) bool {
 func (c *call) announceMove(ctx context.Context, p *plan) (*snapshot, error) {
 	leaf, reads := p.oldGuard(), c.reads(p.req.Key)
 	guard := p.before.entries[leaf]
-	text := cmp.Or(guard.text, p.count) // the counter may have been deleted manually
+	n := &p.name
+	text := cmp.Or(guard.text, counter{n.Counter, n.Writer, n.Last, true}.format()) // the counter may have been deleted manually
 	put := clientv3.OpPut(c.lockPrefix(p.req.Key)+leaf, text, clientv3.WithLease(guard.lease))
 	reply, err := c.transactRepeatedly(ctx, txn{compares: c.compares(p), then: append([]clientv3.Op{put}, reads...), otherwise: reads})
 	if err != nil {

@@ -99,3 +99,13 @@ func TestRenewalsOfReadersWriteNothingAfterAMove(t *testing.T) {
 		t.Errorf("the renewals advanced the revision from %d to %d", moved, renewed)
 	}
 }
+
+func TestMoveOfAVoteWithoutACounterLeavesTheLockUsable(t *testing.T) {
+	_, c, s := fresh(t)
+	r := patient(quorum.ModeExclusive)
+	r.TTL = maxTTL - time.Second
+	mustAcquire(t, s, r)
+	must(t, second(c.Delete(t.Context(), "quorum/name/k/count")))
+	r.TTL = maxTTL
+	mustAcquire(t, s, r)
+}
