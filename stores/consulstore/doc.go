@@ -18,6 +18,9 @@
 //	session_prefix ""        the sessions through which votes expire
 //	node "quorum-sessions"   registers the catalog node that owns the sessions
 //
+// Do not add narrower rules below the prefix. Consul hides the keys that a token may
+// not read, and the store detects that only if it applies to the whole prefix.
+//
 // Consul destroys the sessions of a node that leaves the cluster, so the store
 // creates its sessions on a node without an agent. Only the first registration of
 // that node needs the last rule. If the node is missing and the token cannot register
@@ -62,7 +65,7 @@
 //
 // Extend takes four round trips when it moves the vote to a new session. It does so for a
 // longer TTL, after Resume, after a write with an unknown outcome, and if the session has
-// not been renewed for a whole TTL.
+// not been renewed for a whole TTL. Promote and Demote also move the vote.
 //
 // An acquisition and its release contain eleven operations, compared with two for
 // api.Lock. The others update the token counter, check the queue and the quarantine,
