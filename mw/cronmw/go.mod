@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261226184641-564d71f8ae0f
+	github.com/quorumlock/quorum v0.0.0-20261226210737-bd8146609628
 	github.com/robfig/cron/v3 v3.0.1
 )
