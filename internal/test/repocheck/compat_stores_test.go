@@ -52,7 +52,10 @@ func TestReleasedModulesBuildAndTidyWithCurrentRoot(t *testing.T) {
 		if modules[rootModule+"/stores/redisstore"] == "" {
 			t.Fatalf("no store modules found in %s", tree)
 		}
-		consumer(t, "1.26.0", modules, map[string]string{"consumer.go": source})
+		// go mod tidy treats an import of the CLI like a tool dependency.
+		modules[rootModule+"/cmd/quorum"] = filepath.Join(tree, "cmd/quorum")
+		tools := fmt.Sprintf("//go:build tools\n\npackage consumer\n\nimport _ %q\n", rootModule+"/cmd/quorum")
+		consumer(t, "1.26.0", modules, map[string]string{"consumer.go": source, "tools.go": tools})
 		// Building in a workspace reuses the client libraries that other tests have compiled.
 		runInWorkspace(t, lowPriority(t, "go", append(build, rootModule+"/cmd/quorum")...), mixedWorkspace(t, release))
 	})
