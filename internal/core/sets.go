@@ -62,6 +62,9 @@ func incomplete(set uint64) Sets { return SetsOf(set, ^set) }
 // the joint set and a derived marker that no client uses.
 func committed(joint uint64) Sets { return SetsOf(joint, joint^0x5555555555555555) }
 
+// Committed reports whether a store that serves s has committed to opening the new set of a change.
+func (s Sets) Committed() bool { return s == committed(s.Of[0]) }
+
 // Abandoned returns the fingerprint under which an abandoned joint set is recorded as retired. It
 // differs from that of a completed change, because the same change may be started again.
 func Abandoned(joint uint64) uint64 { return ^joint }
