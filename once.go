@@ -337,10 +337,23 @@ func (c *onceCall) confirm(lease *Lease) (*Lease, error) {
 	}
 	defer releaseUnused(lease.values, next)
 	next.expectHeartbeat(0)
-	if err = c.writeTick(next); err == nil && !next.excludesOthers() {
+	if err = c.rewriteTick(next); err == nil && !next.excludesOthers() {
 		err = c.locker.backend().opError("once", c.key, ErrExpired)
 	}
 	return next, err
+}
+
+// rewriteTick writes the history back under the token of a new lease. If the tick is missing, other
+// ticks may have completed meanwhile, so adding it can evict one that the summary lacks.
+func (c *onceCall) rewriteTick(lease *Lease) error {
+	text, _, err := c.locker.useValue(lease.values, "once", c.key+onceSuffix, lease, func(text string) string { return text })
+	if err != nil || ticks.History(text).Has(c.tick) {
+		return err
+	}
+	if _, err := c.updateEvicted(lease.values, lease, ticks.History(text)); err != nil {
+		return err
+	}
+	return c.writeTick(lease)
 }
 
 // isRecorded reports whether a quorum has recorded the tick as completed, and the record is confirmed.
