@@ -240,7 +240,7 @@ func (f *Refill) noteBound(store int, s StepReading) {
 	case f.scanned.Has(store), f.early:
 		f.ceiling = max(f.ceiling, s.Floor())
 	default:
-		f.ceiling = max(f.ceiling, s.Bound())
+		f.ceiling = max(f.ceiling, s.DistinctBound())
 		if s.Ceiling > 0 && s.Clock > 0 { // a nested set has no clock, and no record to read without a scan
 			f.scanned = f.scanned.With(store)
 		}
@@ -366,6 +366,19 @@ func (s StepReading) Bound() int64 {
 		return max(s.Floor(), s.Ceiling)
 	}
 	return max(s.Floor(), (s.Step+1)<<StepBits)
+}
+
+// DistinctBound is like Bound, but differs from one recovery to the next. The resulting base identifies
+// the data of a store, so a store that loses its data twice must not get the same base twice. A bound
+// that is ahead of the clock stays constant on an idle store. It therefore gets an offset that grows
+// by one every 73 ms and wraps after 20 minutes, and so is worth at most 73 ms of tokens.
+func (s StepReading) DistinctBound() int64 {
+	const bits = 14
+	bound := s.Bound()
+	if bound > s.Clock {
+		bound += s.Clock >> bits % (1 << bits)
+	}
+	return bound
 }
 
 // withScan makes a ReadStep request scan the counters, and extends its timeout by limit.

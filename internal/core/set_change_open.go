@@ -79,7 +79,7 @@ func (c *SetChange) oldLeasesEnd() clock.Instant {
 func (c *SetChange) onReading(store int, s StepReading) {
 	seen := c.quarantinesOver[store]
 	c.quarantinesOver[store] = ""
-	c.read, c.ceiling = c.read.With(store), max(c.ceiling, s.Bound())
+	c.read, c.ceiling = c.read.With(store), max(c.ceiling, s.DistinctBound())
 	if c.cfg.OldStores.Has(store) {
 		c.highest = max(c.highest, s.Step)
 		c.overdue = c.overdue || s.Overdue >= c.cfg.Request.MaxTTL

@@ -89,7 +89,7 @@ func (c CeilingReader) readNested(ctx context.Context, name string, rule *core.R
 		if r.Value.Step.Quarantine == "" {
 			voting = voting.With(i)
 		}
-		a.Step.Step, a.Step.Ceiling = max(a.Step.Step, r.Value.Step.Step), max(a.Step.Ceiling, r.Value.Step.Bound())
+		a.Step.Step, a.Step.Ceiling = max(a.Step.Step, r.Value.Step.Step), max(a.Step.Ceiling, r.Value.Step.DistinctBound())
 	}
 	switch {
 	case rule.Met(voting):

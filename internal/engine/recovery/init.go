@@ -74,7 +74,7 @@ func (c *Client) PrepareInit(ctx context.Context) func(context.Context, Store) e
 	records := map[string]fanout.Reply[core.Answer]{}
 	var ceiling int64
 	for i, r := range reader.readAll(ctx, c.Stores) {
-		records[c.Stores[i].Name()], ceiling = r, max(ceiling, r.Value.Step.Bound())
+		records[c.Stores[i].Name()], ceiling = r, max(ceiling, r.Value.Step.DistinctBound())
 	}
 	return func(ctx context.Context, s Store) error {
 		step, err := records[s.Name()].Value.Step, records[s.Name()].Err
