@@ -436,7 +436,9 @@ func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
 	case core.EndWaitLimit:
 		e.reasons = append(e.reasons, fmt.Errorf("gave up after waiting %s: %w", display.WithUnitHint(l.settings.wait), context.DeadlineExceeded))
 	case core.EndCancelled:
-		if e.interrupted(l.pending.ended, l.failureReason(n) == core.FailureNoQuorum); l.route != nil {
+		// During a change, another waiter's failure may have been a rejection by stores at a later stage.
+		outage := l.failureReason(n) == core.FailureNoQuorum && (l.route == nil || n.Failure == core.FailureNoQuorum)
+		if e.interrupted(l.pending.ended, outage); l.route != nil {
 			dropRejection(e)
 		}
 	case core.EndClosed:
