@@ -127,7 +127,7 @@ func (b *backend) acquireOnce(ctx context.Context, key string, s *settings, pend
 	}
 	queued := s.queues()
 	lease.d.Do(func(now clock.Instant) {
-		lease.machine.TakePlace(pending.place)
+		lease.machine.SetQueuePosition(pending.place)
 		// Once the lease is queued, the preceding waiter may admit it at any time. Admission needs
 		// the driver's lock, so it happens after the start.
 		if !queued || lease.enqueue() {
@@ -161,7 +161,7 @@ type pendingAcquire struct {
 
 	mayRepeat bool // retryRecovered and retryAllStores are allowed
 	retry     retry
-	place     core.Place // in the stores' queues, for the next lease
+	place     core.QueuePosition // in the stores' queues, for the next lease
 
 	// The following fields are set with retryMoved.
 	interruption error  // matches ErrNoQuorum or ErrMismatch
@@ -221,7 +221,7 @@ func (l *Lease) prepareToQuery() {
 	if l.listening = listens; !listens {
 		return
 	}
-	l.machine.Wanted()
+	l.machine.MarkContended()
 	for i := range core.MaxMembers {
 		if active.Has(i) {
 			l.machine.Notify(0, i, core.Wake{Kind: core.WakeStarted})
@@ -283,7 +283,7 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 	}
 	if l.settings.queues() {
 		label, left := l.holder(now)
-		first, impatient := l.backend().waiters.Refused((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
+		first, impatient := l.backend().waiters.RecordFailure((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
 		parks := !first && !l.settings.failOnOutage
 		if parks {
 			l.machine.Park(now)
@@ -388,7 +388,7 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 		l.emitFailure(now, failure)
 	}
 	if p.retry == retryMoved {
-		p.failed, p.place = l, l.machine.Place()
+		p.failed, p.place = l, l.machine.QueuePosition()
 	}
 	close(l.pending.decided)
 }
@@ -487,9 +487,9 @@ func (w *leaseWaiter) Key() string        { return (*Lease)(w).Key() }
 func (w *leaseWaiter) Digest() string     { return (*Lease)(w).owner().Digest() }
 func (w *leaseWaiter) Shared() bool       { return w.settings.mode == ModeShared }
 func (w *leaseWaiter) FailOnOutage() bool { return w.settings.failOnOutage }
-func (w *leaseWaiter) Pace() waiters.Pace {
+func (w *leaseWaiter) Timing() waiters.Timing {
 	s := w.settings
-	return waiters.Pace{TTL: s.ttl, CallLimit: s.callLimit, BackoffMin: s.backoffMin, BackoffMax: s.backoffMax}
+	return waiters.Timing{TTL: s.ttl, CallLimit: s.callLimit, BackoffMin: s.backoffMin, BackoffMax: s.backoffMax}
 }
 
 func (w *leaseWaiter) Admit(delay time.Duration) {

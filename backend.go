@@ -92,15 +92,15 @@ func newBackend(l *Locker, c backendConfig) *backend {
 	b.waiters = waiters.New(watchers(set, b.request("")))
 	b.leaseConfig = b.newLeaseConfig(&l.defaults)
 	b.driverConfig = &driver.Config{
-		Transport: &transport{set: set, onAnswer: b.onAnswer}, Stores: n, Clock: l.defaults.clock,
+		Transport: &transport{set: set, onResponse: b.onResponse}, Stores: n, Clock: l.defaults.clock,
 		Pool: l.pool, Scheduler: l.scheduler, Latency: driver.NewLatency(n),
 	}
 	b.recovery = &recovery.Client{
 		Set: set.shape, Stores: recoveryStores(set.leaves), Request: toCore(b.request("")), SlowLimit: l.defaults.releaseLimit,
-		Leaving: c.from.Fingerprint, Clock: l.defaults.clock, Report: l.reports.emitRecovery,
+		OldFingerprint: c.from.Fingerprint, Clock: l.defaults.clock, Report: l.reports.emitRecovery,
 	}
 	b.connectValues()
-	b.quarantine = recovery.NewMonitor(b.recovery, b.values, b.refillConfig)
+	b.quarantine = recovery.NewMonitor(b.recovery, b.values, b.recoveryConfig)
 	b.replicas.EndQuarantines = b.quarantine.EndNow
 	b.catchUp.Client, b.catchUp.IsRetired = b.recovery, b.isRetired
 	return b
@@ -148,8 +148,8 @@ func (b *backend) changeStores() membership.Stores {
 	return s
 }
 
-// refillConfig returns the driver configuration for recovering a member of the set or of a nested one.
-func (b *backend) refillConfig(parent *topology.Set) *driver.Config {
+// recoveryConfig returns the driver configuration for recovering a member of the set or of a nested one.
+func (b *backend) recoveryConfig(parent *topology.Set) *driver.Config {
 	l := b.locker
 	return &driver.Config{
 		Transport: &transport{set: b.set.find(parent), report: l.reports.emitRecovery},
@@ -216,7 +216,7 @@ func (b *backend) leaseConfigFor(s *settings) *core.LeaseConfig {
 func (b *backend) newLeaseConfig(s *settings) *core.LeaseConfig {
 	c := &core.LeaseConfig{
 		Config: core.Config{
-			Rule: b.set.shape.Rule, Within: s.ttl, CallLimit: b.callLimit(s), ReleaseLimit: s.releaseLimit,
+			Rule: b.set.shape.Rule, AttemptTimeout: s.ttl, CallLimit: b.callLimit(s), ReleaseLimit: s.releaseLimit,
 			DriftPPM: int64(s.driftRate * 1e6), DriftFixed: s.driftFixed, Doubles: b.set.retryingMembers(),
 			Composite: b.set.shape.Nested(),
 			Request: core.Request{
@@ -237,7 +237,7 @@ func (b *backend) newLeaseConfig(s *settings) *core.LeaseConfig {
 	default:
 		c.RenewEvery = s.ttl / 3
 	}
-	c.RenewGrain = c.RenewEvery / renewalBatches
+	c.RenewGranularity = c.RenewEvery / renewalBatches
 	c.Watch = b.waiters.Watches()
 	c.Queues = b.queues && s.queues()
 	if c.Watch && s.wait != 0 {
@@ -273,9 +273,9 @@ func watchFunc(s Watcher, r Request) func(context.Context, string, func(waiters.
 	}
 }
 
-// onAnswer is called for every store response. It reports store failures and starts the recovery
+// onResponse is called for every store response. It reports store failures and starts the recovery
 // of a store that is quarantined or missed a membership change.
-func (b *backend) onAnswer(member int, err error, nested []Vote) {
+func (b *backend) onResponse(member int, err error, nested []Vote) {
 	if !b.requested.Load() {
 		b.requested.Store(true)
 	}

@@ -54,7 +54,7 @@ type Lease struct {
 
 // pendingRequest is an extension or mode change whose caller is waiting for the result.
 type pendingRequest struct {
-	answer    chan error
+	response  chan error
 	successor *Lease // the lease that a promotion will return
 }
 
@@ -177,19 +177,19 @@ func (l *Lease) checkTTL(ttl time.Duration) error {
 }
 
 func (l *Lease) extendOnce(ctx context.Context, ttl time.Duration) error {
-	answer := make(chan error, 1)
+	response := make(chan error, 1)
 	l.d.Do(func(now clock.Instant) {
 		switch err := l.checkTTL(ttl); { // under the lock, because a move can lower the limit
 		case err != nil:
-			answer <- l.opError("extend", err)
+			response <- l.opError("extend", err)
 		case l.cause != nil:
-			answer <- l.cause
+			response <- l.cause
 		default:
-			l.machine.Extend(now, l.addRequest(pendingRequest{answer: answer}), ttl)
+			l.machine.Extend(now, l.addRequest(pendingRequest{response: response}), ttl)
 		}
 	})
 	select {
-	case err := <-answer:
+	case err := <-response:
 		return l.withOp("extend", err)
 	case <-ctx.Done():
 		return l.opError("extend", ctx.Err())
@@ -253,7 +253,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 				l.skipped = false
 				l.machine.Release(now)
 			} else { // Close has released any remaining votes
-				l.answerRelease(cmp.Or(l.causeIfLost(), l.opError("release", ErrClosed)))
+				l.responseRelease(cmp.Or(l.causeIfLost(), l.opError("release", ErrClosed)))
 			}
 		}
 	})
@@ -482,18 +482,18 @@ func (l *Lease) changeMode(ctx context.Context, op string, successor *Lease) err
 }
 
 func (l *Lease) changeModeOnce(ctx context.Context, op string, successor *Lease) error {
-	answer := make(chan error, 1)
+	response := make(chan error, 1)
 	var serial uint32
 	l.d.Do(func(now clock.Instant) {
 		switch {
 		case l.cause != nil:
-			answer <- l.cause
+			response <- l.cause
 			return
 		case successor != nil && l.mode == ModeExclusive:
-			answer <- l.opError(op, fmt.Errorf("%w: the lease is already exclusive", ErrInvalidOption))
+			response <- l.opError(op, fmt.Errorf("%w: the lease is already exclusive", ErrInvalidOption))
 			return
 		}
-		serial = l.addRequest(pendingRequest{answer, successor})
+		serial = l.addRequest(pendingRequest{response, successor})
 		if successor == nil {
 			l.machine.Demote(now, serial)
 		} else {
@@ -501,7 +501,7 @@ func (l *Lease) changeModeOnce(ctx context.Context, op string, successor *Lease)
 		}
 	})
 	select {
-	case err := <-answer:
+	case err := <-response:
 		return l.withOp(op, err)
 	case <-ctx.Done():
 	}
@@ -513,7 +513,7 @@ func (l *Lease) changeModeOnce(ctx context.Context, op string, successor *Lease)
 			l.machine.CancelPromotion(now, serial)
 		}
 	})
-	err := <-answer // arrives immediately after CancelPromotion
+	err := <-response // arrives immediately after CancelPromotion
 	if err != nil && ctx.Err() != nil && l.Err() == nil {
 		err = l.opError(op, ctx.Err())
 	}

@@ -82,7 +82,7 @@ func (l *Lease) moveAlongRoute(now clock.Instant) {
 			To: position, Config: to.leaseConfigFor(l.settings.limitTTL(to.ttlLimit())),
 			Ranking: to.set.shape.Ranking(l.Key()), Sources: membership.Sources(from.set.shape, to.set.shape),
 		})
-		l.d.Learn(now)
+		l.d.UpdateLatency(now)
 	}
 }
 

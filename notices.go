@@ -128,7 +128,7 @@ func (l *Lease) apply(now clock.Instant, n core.Notice) {
 	case core.NoticeExpiring:
 		l.emit(Event{Kind: EventExpiring, Left: q.Until().Sub(now)})
 	case core.NoticeExtended:
-		l.answerRequest(n, func() error { return l.votesError("extend", ErrNoQuorum) })
+		l.responseRequest(n, func() error { return l.votesError("extend", ErrNoQuorum) })
 	case core.NoticeChanged:
 		l.modeChanged(n)
 	case core.NoticeLost:
@@ -138,27 +138,27 @@ func (l *Lease) apply(now clock.Instant, n core.Notice) {
 		}
 		l.emit(Event{Kind: EventLost, Took: now.Sub(l.started), Err: lost, Label: lost.By})
 	case core.NoticeReleaseDelayed: // MinHold: Release returns now, and the stores are notified later
-		l.answerRelease(l.causeIfLost())
+		l.responseRelease(l.causeIfLost())
 	case core.NoticeReleased:
 		l.released(now, n.OK)
 	}
 }
 
-// answerRequest delivers the result of an extension or mode change.
-func (l *Lease) answerRequest(n core.Notice, failed func() error) {
-	answer := l.requests[n.Serial].answer
+// responseRequest delivers the result of an extension or mode change.
+func (l *Lease) responseRequest(n core.Notice, failed func() error) {
+	response := l.requests[n.Serial].response
 	delete(l.requests, n.Serial)
 	switch {
-	case answer == nil:
+	case response == nil:
 	case n.OK:
-		answer <- nil
+		response <- nil
 	case l.cause != nil:
-		answer <- l.cause
+		response <- l.cause
 	case l.machine.Stage() == core.StageLost:
 		// The machine reports failed extensions before the loss that caused them.
-		answer <- l.lostError(LossReason(l.machine.Reason()))
+		response <- l.lostError(LossReason(l.machine.Reason()))
 	default:
-		answer <- failed()
+		response <- failed()
 	}
 }
 
@@ -183,13 +183,13 @@ func (l *Lease) released(now clock.Instant, ok bool) {
 		e.Releasing = now.Sub(l.release.began)
 	}
 	l.emit(e)
-	l.answerRelease(err)
+	l.responseRelease(err)
 	l.notifyReleased = true
 }
 
-// answerRelease delivers the result to the callers of Release. With MinHold, they already received
+// responseRelease delivers the result to the callers of Release. With MinHold, they already received
 // it before the stores were notified.
-func (l *Lease) answerRelease(err error) {
+func (l *Lease) responseRelease(err error) {
 	if l.release == nil {
 		l.release = &release{done: make(chan struct{})} // released by Close
 	}
@@ -210,7 +210,7 @@ func (l *Lease) modeChanged(n core.Notice) {
 	} else if n.OK {
 		l.emit(Event{Kind: EventDemoted})
 	}
-	l.answerRequest(n, func() error {
+	l.responseRequest(n, func() error {
 		switch n.Failure {
 		case core.FailureHeld:
 			return l.opError(op, fmt.Errorf("%w: other readers hold the lock", ErrHeld))
@@ -251,7 +251,7 @@ func (l *Lease) transferTo(now clock.Instant, serial uint32, rest []core.Notice)
 	}
 	l.locker.leases.Replace(l, successor)
 	successor.emit(Event{Kind: EventPromoted, Left: l.machine.Quorum().Until().Sub(now)})
-	promotion.answer <- nil
+	promotion.response <- nil
 	return successor.applyNotices(now, rest)
 }
 

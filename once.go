@@ -359,7 +359,7 @@ func (c *onceCall) rewriteTick(lease *Lease) error {
 // isRecorded reports whether a quorum has recorded the tick as completed, and the record is confirmed.
 func (c *onceCall) isRecorded(lease *Lease) bool {
 	u := c.locker.backend().newValueOperation(c.key+onceSuffix, nil, nil)
-	u.Register.ReadOn()
+	u.Register.ReadUntilSettled()
 	if u.Run(lease.values) != nil || !u.Register.Settled() || !ticks.History(u.Register.Value().Text).Has(c.tick) {
 		return false
 	}

@@ -219,7 +219,7 @@ func summarize(stores []StoreStatus) []status.Store {
 	states := make([]status.Store, len(stores))
 	for i, s := range stores {
 		if s.Err != nil {
-			states[i] = status.Store{Failed: true, Mismatch: errors.Is(s.Err, ErrMismatch), Opaque: errors.Is(s.Err, status.ErrNoInspector)}
+			states[i] = status.Store{Failed: true, Mismatch: errors.Is(s.Err, ErrMismatch), NotInspectable: errors.Is(s.Err, status.ErrNoInspector)}
 			continue
 		}
 		states[i] = status.Store{
@@ -233,8 +233,8 @@ func summarize(stores []StoreStatus) []status.Store {
 			now = time.Now()
 		}
 		for _, h := range s.State.Holders {
-			young := now.Sub(h.Since) < status.YoungFor
-			states[i].Votes = append(states[i].Votes, status.Vote{Owner: h.Owner, Young: young})
+			young := now.Sub(h.Since) < status.RecentFor
+			states[i].Votes = append(states[i].Votes, status.Vote{Owner: h.Owner, Recent: young})
 		}
 	}
 	return states
@@ -264,7 +264,7 @@ func (b *backend) inspectValues(ctx context.Context, s *Status) {
 // unused store to this set, which a status check with a mistaken configuration must not do.
 func (b *backend) inUse(ctx context.Context, stores []recovery.Store) bool {
 	used := b.seenInUse.Load() ||
-		slices.ContainsFunc(b.recovery.ServedSets(ctx, stores), func(m core.Member) bool { return !m.Answered || m.Serves.N > 0 })
+		slices.ContainsFunc(b.recovery.ServedSets(ctx, stores), func(m core.Member) bool { return !m.Responded || m.Sets.N > 0 })
 	if used {
 		b.seenInUse.Store(true)
 	}
@@ -392,7 +392,7 @@ func (b *backend) check(ctx context.Context) error {
 // checkVotes reports, as a Vote, whether each store can vote now.
 func (b *backend) checkVotes(ctx context.Context) []Vote {
 	leaves := b.set.leaves
-	replies := fanout.All(ctx, b.queryLimit(), b.recovery.Stores, func(ctx context.Context, m recovery.Store) (core.Answer, error) {
+	replies := fanout.All(ctx, b.queryLimit(), b.recovery.Stores, func(ctx context.Context, m recovery.Store) (core.Response, error) {
 		return m.ReadStep(ctx, b.recovery.Request)
 	})
 	votes := make([]Vote, len(leaves))

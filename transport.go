@@ -16,27 +16,27 @@ import (
 // transport delivers protocol requests to the members of a set. Together with storeAdapter, it is
 // the only place where internal/core requests become [Store] calls.
 type transport struct {
-	set      *CombinedStore
-	onAnswer func(store int, err error, nested []Vote) // called for every response; may be nil
-	report   func(recovery.Notice)                     // receives advice about failed counter scans; may be nil
+	set        *CombinedStore
+	onResponse func(store int, err error, nested []Vote) // called for every response; may be nil
+	report     func(recovery.Notice)                     // receives advice about failed counter scans; may be nil
 }
 
 // Send calls a store and waits for the response. If the store ignores ctx, only this goroutine blocks.
 func (t *transport) Send(ctx context.Context, store int, r *core.Request) driver.Reply {
 	a, nested, err := t.call(ctx, t.set.members[store], r)
 	if err != nil && isIndefinite(a) && ctx.Err() != nil {
-		err = fanout.CallTimeout(r.Limit, r.Cut, err)
+		err = fanout.CallTimeout(r.Limit, r.LimitDerived, err)
 	}
 	return t.reply(store, r.Verb, a, nested, err)
 }
 
 // call makes one call to a store. If the store panics the outcome is unknown: it may
 // have granted.
-func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.Answer, nested []Vote, err error) {
+func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.Response, nested []Vote, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fanout.PanicError(s.Name(), p)
-			a = core.Answer{Outcome: core.Unknown}
+			a = core.Response{Outcome: core.Unknown}
 		}
 	}()
 	switch r.Verb {
@@ -45,13 +45,13 @@ func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.
 		if err == nil {
 			err = checkToken(s, g)
 		}
-		return answerOf(g, err), nestedVotes(g, err), err
+		return responseOf(g, err), nestedVotes(g, err), err
 	case core.Extend:
 		g, err := s.Extend(ctx, fromCore(*r))
-		return answerOf(g, err), nestedVotes(g, err), err
+		return responseOf(g, err), nestedVotes(g, err), err
 	case core.Release:
 		err := s.Release(ctx, fromCore(*r))
-		return answerOf(Grant{}, err), nil, err
+		return responseOf(Grant{}, err), nil, err
 	case core.ReadStep:
 		if !r.Scan {
 			a, err = storeAdapter{s}.ReadStep(ctx, *r)
@@ -64,10 +64,10 @@ func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.
 		a, err = storeAdapter{s}.ReadSets(ctx, *r)
 	case core.Serve:
 		err = storeAdapter{s}.Serve(ctx, *r, r.Serve)
-		a = answerOf(Grant{}, err)
+		a = responseOf(Grant{}, err)
 	default:
 		err = storeAdapter{s}.Raise(ctx, *r, r.Raise)
-		a = answerOf(Grant{}, err)
+		a = responseOf(Grant{}, err)
 	}
 	return a, nil, err
 }
@@ -85,7 +85,7 @@ func (t *transport) Begin(d *driver.Driver, base context.Context, sent driver.Se
 			made = make([]Call, len(calls))
 		}
 		made[i].Verb, made[i].Request, made[i].ctx = Verb(c.Req.Verb), fromCore(c.Req), base
-		made[i].t, made[i].d, made[i].sent, made[i].cut, made[i].observed = t, d, sent.For(c), c.Req.Cut, observed
+		made[i].t, made[i].d, made[i].sent, made[i].cut, made[i].observed = t, d, sent.For(c), c.Req.LimitDerived, observed
 		if made[i].begin(s) {
 			begun = begun.With(i)
 		}
@@ -115,7 +115,7 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 	if err == nil && c.Verb == VerbAcquire {
 		err = checkToken(c.t.set.members[c.sent.Store], g)
 	}
-	a := answerOf(g, err)
+	a := responseOf(g, err)
 	if err != nil && isIndefinite(a) {
 		if now := c.d.Now(); now.Sub(c.sent.At) >= c.Request.Limit {
 			err = fanout.CallTimeout(c.Request.Limit, c.cut, err)
@@ -126,7 +126,7 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 
 // reply converts a store's response for the driver. If the server has already responded as another
 // member, this member's vote is discarded.
-func (t *transport) reply(store int, verb core.Verb, a core.Answer, nested []Vote, err error) driver.Reply {
+func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []Vote, err error) driver.Reply {
 	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err)}
 	if a.Outcome == core.Mismatch {
 		err = t.set.explain(err)
@@ -137,10 +137,10 @@ func (t *transport) reply(store int, verb core.Verb, a core.Answer, nested []Vot
 			err = duplicateError(t.set.members[store], t.set.members[of])
 		}
 	}
-	if t.onAnswer != nil {
-		t.onAnswer(store, err, nested)
+	if t.onResponse != nil {
+		t.onResponse(store, err, nested)
 	}
-	if r.Answer, r.Err = a, err; nested != nil {
+	if r.Response, r.Err = a, err; nested != nil {
 		r.Votes = nested
 	}
 	return r
@@ -192,7 +192,7 @@ func storeHealthy(o core.Outcome, err error) bool {
 }
 
 // isIndefinite reports whether a call was neither granted nor rejected.
-func isIndefinite(a core.Answer) bool {
+func isIndefinite(a core.Response) bool {
 	return a.Outcome == core.Unknown || a.Outcome == core.Undelivered
 }
 
@@ -224,17 +224,17 @@ func fromCore(r core.Request) Request {
 	}
 }
 
-// answerOf converts a store's response for internal/core.
-func answerOf(g Grant, err error) core.Answer {
+// responseOf converts a store's response for internal/core.
+func responseOf(g Grant, err error) core.Response {
 	if err == nil {
-		return core.Answer{
+		return core.Response{
 			Outcome: core.Granted, Mode: core.Mode(g.Mode), Previous: core.Previous(g.Previous),
 			Token: g.Token, TTL: g.TTL, Readers: g.Readers, Server: g.Server, Ticket: g.Ticket,
 		}
 	}
-	a := core.Answer{Outcome: core.Outcome(OutcomeOf(err))}
+	a := core.Response{Outcome: core.Outcome(OutcomeOf(err))}
 	if few := (*noQuorumError)(nil); errors.As(err, &few) {
-		a.Enough = few.released
+		a.QuorumReleased = few.released
 	}
 	if refused := (*RefusedError)(nil); errors.As(err, &refused) {
 		a.Clean, a.Forced = refused.Clean, refused.Forced
@@ -298,22 +298,22 @@ func (s storeAdapter) Members() (*core.Rule, []recovery.Store) {
 }
 
 // ReadStep reads the store's record. A store without one never loses data and is never quarantined.
-func (s storeAdapter) ReadStep(ctx context.Context, r core.Request) (core.Answer, error) {
+func (s storeAdapter) ReadStep(ctx context.Context, r core.Request) (core.Response, error) {
 	high, ok := As[HighWater](s.Store)
 	if !ok {
-		return core.Answer{Outcome: core.Granted}, nil
+		return core.Response{Outcome: core.Granted}, nil
 	}
 	step, err := high.ReadStep(ctx, fromCore(r))
 	if err != nil {
-		return answerOf(Grant{}, err), err
+		return responseOf(Grant{}, err), err
 	}
-	return core.Answer{Outcome: core.Granted, Server: step.Server, Left: step.Left, Step: core.StepReading{
+	return core.Response{Outcome: core.Granted, Server: step.Server, Left: step.Left, Step: core.StepReading{
 		Step: step.Step, Base: step.Base, Quarantine: step.Quarantine, Over: step.Over, Overdue: step.Overdue, Unused: step.Unused,
 		Clock: step.Clock,
 	}}, nil
 }
 
-func (s storeAdapter) Raise(ctx context.Context, r core.Request, o core.RaiseOrder) error {
+func (s storeAdapter) Raise(ctx context.Context, r core.Request, o core.RaiseRequest) error {
 	high, ok := As[HighWater](s.Store)
 	if !ok {
 		return Undelivered(fmt.Errorf("%w: store %q does not implement HighWater", ErrUnsupported, s.Name()))
@@ -327,23 +327,23 @@ func (s storeAdapter) HighestCounter(ctx context.Context, r core.Request) (int64
 	return scanner.HighestCounter(ctx, fromCore(r))
 }
 
-func (s storeAdapter) ReadSets(ctx context.Context, r core.Request) (core.Answer, error) {
+func (s storeAdapter) ReadSets(ctx context.Context, r core.Request) (core.Response, error) {
 	m, ok := As[Membership](s.Store)
 	if !ok {
-		return core.Answer{Outcome: core.Undelivered}, ErrUnsupported
+		return core.Response{Outcome: core.Undelivered}, ErrUnsupported
 	}
 	served, err := m.Serves(ctx, fromCore(r))
 	if err == nil && len(served) > 2 {
 		err = fmt.Errorf("store %q reported %d sets, but at most 2 are allowed", s.Name(), len(served))
 	}
-	a := answerOf(Grant{}, err)
+	a := responseOf(Grant{}, err)
 	if err == nil {
 		a.Sets = core.SetsOf(convertAll[uint64](served)...)
 	}
 	return a, err
 }
 
-func (s storeAdapter) Serve(ctx context.Context, r core.Request, o *core.ServeOrder) error {
+func (s storeAdapter) Serve(ctx context.Context, r core.Request, o *core.ServeRequest) error {
 	m, ok := As[Membership](s.Store)
 	if !ok {
 		return ErrUnsupported

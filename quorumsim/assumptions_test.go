@@ -59,7 +59,7 @@ func TestA2UndetectedDataLoss(t *testing.T) {
 	}
 	checkAssumption(t, valid, 3, func(c *Config) { c.mutant = sim.ForgetsUnseen }, "exclusion", "order", "unique")
 	valid.Faults[0] = Fault{Kind: RollBack, Stores: three, From: 2500 * time.Millisecond, To: 3 * time.Second, By: time.Second}
-	checkAssumption(t, valid, 3, func(c *Config) { c.mutant = sim.RollsBackUnseen }, "exclusion", "order", "unique")
+	checkAssumption(t, valid, 3, func(c *Config) { c.mutant = sim.RollbackUndetected }, "exclusion", "order", "unique")
 }
 
 // If all stores lose their data, token order depends only on the clocks.

@@ -148,7 +148,7 @@ func (c Config) simConfig() (sim.Config, error) {
 // checks that quorums intersect.
 func tabulate(met func(uint32, int) bool, stores int) (*core.Rule, error) {
 	rule := core.Tabulate(stores, func(s core.Set) bool { return met(uint32(s), stores) })
-	if small, large, bad := rule.Shrinks(); bad {
+	if small, large, bad := rule.NonMonotonic(); bad {
 		return nil, fmt.Errorf("the strategy is not monotonic: it accepts the votes %b but not their superset %b", small, large)
 	}
 	if !rule.Met(core.Full(stores)) {

@@ -91,7 +91,7 @@ func (r *Report) Page(out io.Writer) error {
 }
 
 // writeEvents maps the write events of jobs to trace events.
-var writeEvents = map[What]sim.What{Writes: sim.Writes, Takes: sim.WriteDone, Refuses: sim.WriteFails}
+var writeEvents = map[What]sim.EventKind{Writes: sim.Writes, Takes: sim.WriteDone, Refuses: sim.WriteFails}
 
 // traceWrite adds a job's write to the trace, which otherwise has only the simulator's own events.
 func (r *run) traceWrite(e Event) {

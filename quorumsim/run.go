@@ -50,7 +50,7 @@ func Run(cfg Config, seed uint64) (*Report, error) {
 // run is the state of a run.
 type run struct {
 	cfg     Config
-	world   *sim.World
+	world   *sim.Simulation
 	report  *Report
 	jobs    []*Job // by client
 	running *Job
@@ -109,7 +109,7 @@ func (r *run) add(e Event) {
 }
 
 // events maps the simulator's lease events to history events.
-var events = map[sim.What]What{
+var events = map[sim.EventKind]What{
 	sim.Asks: Asks, sim.Fails: Fails, sim.Acquires: Acquires, sim.Renews: Renews, sim.Reckons: Reckons,
 	sim.Misses: Misses, sim.Loses: Loses, sim.GivesBack: Releases, sim.IsFree: Settles,
 }

@@ -183,7 +183,7 @@ func TestInjectedBugsAreDetected(t *testing.T) {
 		{"a wiped store skips the quarantine", Config{Job: holdUntilExpiry, Faults: []Fault{{Kind: Forget, Stores: all[:3], From: 20 * time.Second, To: 21 * time.Second}}},
 			func(c *Config) { c.mutant = sim.ForgetsUnseen }, "exclusion", 1},
 		{"readers overlap a writer", Config{Job: worker, Duration: 2 * time.Minute},
-			func(c *Config) { c.mutant = sim.SharesWithAll }, "sharing", 10},
+			func(c *Config) { c.mutant = sim.ReadersDuringWriter }, "sharing", 10},
 		{"an unknown outcome counts as a rejection", Config{Job: contender, TTL: time.Second, Duration: 15 * time.Second, Swarm: true, Stores: 3, Clients: 4},
 			func(c *Config) { c.bugs = core.BugUnknownIsNo }, "left behind", 20},
 	} {

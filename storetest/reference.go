@@ -15,12 +15,12 @@ type reference struct {
 	mu    sync.Mutex
 	now   model.Time
 	rec   model.Record
-	names map[string]*model.Name
+	names map[string]*model.KeyState
 }
 
 // newReference returns an empty reference store.
 func newReference(now time.Time) (*reference, quorum.Store) {
-	r := &reference{now: model.Time(now.UnixMicro()), names: map[string]*model.Name{}}
+	r := &reference{now: model.Time(now.UnixMicro()), names: map[string]*model.KeyState{}}
 	r.rec = model.NewRecord("reference", "run", r.now)
 	return r, modelstore.New("reference", quorum.Limits{Shares: true, Queues: true}, "reference", r)
 }
@@ -32,29 +32,29 @@ func (r *reference) advance(d time.Duration) {
 }
 
 // Update implements modelstore.Backend.
-func (r *reference) Update(ctx context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (r *reference) Update(ctx context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return quorum.Undelivered(err)
 	}
-	name := r.names[key]
-	if name == nil && key != "" {
-		name = &model.Name{}
-		r.names[key] = name
+	state := r.names[key]
+	if state == nil && key != "" {
+		state = &model.KeyState{}
+		r.names[key] = state
 	}
-	f(&r.rec, name, r.now)
+	f(&r.rec, state, r.now)
 	return nil
 }
 
 // View implements modelstore.Backend.
-func (r *reference) View(ctx context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (r *reference) View(ctx context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rec, name := r.rec, model.Name{}
+	rec, state := r.rec, model.KeyState{}
 	if n := r.names[key]; n != nil {
-		name = n.Clone()
+		state = n.Clone()
 	}
-	f(&rec, &name, r.now)
+	f(&rec, &state, r.now)
 	return ctx.Err()
 }

@@ -74,7 +74,7 @@ func (r *reference) restart() {
 	life := "run at " + strconv.FormatInt(int64(r.now), 10)
 	r.rec = model.Record{}
 	r.rec.Restart(life)
-	r.names = map[string]*model.Name{}
+	r.names = map[string]*model.KeyState{}
 }
 
 // buggyFactory returns a factory of models with an injected bug, each with a separate clock.

@@ -144,7 +144,7 @@ func (s *Spoiled) wrapped() quorum.Store {
 }
 
 // through logs a call, applies its faults and forwards it. T is the type of the response.
-func through[T any](ctx context.Context, s *Spoiled, v Verb, r quorum.Request, pass func(context.Context) (T, error)) (answer T, err error) {
+func through[T any](ctx context.Context, s *Spoiled, v Verb, r quorum.Request, pass func(context.Context) (T, error)) (response T, err error) {
 	c, faults := s.begin(ctx, v, r)
 	panicked := true
 	defer func() {
@@ -158,7 +158,7 @@ func through[T any](ctx context.Context, s *Spoiled, v Verb, r quorum.Request, p
 	send := func(ctx context.Context) error {
 		s.sent(c)
 		var err error
-		answer, err = pass(ctx)
+		response, err = pass(ctx)
 		return err
 	}
 	late := func(ctx context.Context) error {
@@ -175,7 +175,7 @@ func through[T any](ctx context.Context, s *Spoiled, v Verb, r quorum.Request, p
 		var none T
 		return none, err
 	}
-	return answer, nil
+	return response, nil
 }
 
 // begin logs a call and returns its faults.

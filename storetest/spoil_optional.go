@@ -159,17 +159,17 @@ func (w *watcher) Watch(ctx context.Context, r quorum.Request, tell func(quorum.
 type valueStore struct{ link }
 
 func (v *valueStore) SwapValue(ctx context.Context, r quorum.Request, old, put string) (string, bool, error) {
-	type answer struct {
+	type response struct {
 		now      string
 		complete bool
 	}
-	a, err := through(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context) (answer, error) {
+	a, err := through(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context) (response, error) {
 		under, ok := quorum.As[quorum.ValueStore](v.wrapped())
 		if !ok {
-			return answer{}, quorum.Undelivered(quorum.ErrUnsupported)
+			return response{}, quorum.Undelivered(quorum.ErrUnsupported)
 		}
 		now, complete, err := under.SwapValue(ctx, r, old, put)
-		return answer{now, complete}, err
+		return response{now, complete}, err
 	})
 	return a.now, a.complete, err
 }

@@ -20,7 +20,7 @@ import (
 )
 
 func TestOutageErrorReportsCausePerStore(t *testing.T) {
-	set := "redis://" + testserver.Closed(t) + " redis://" + testserver.Closed(t) + " redis://" + testserver.Closed(t)
+	set := "redis://" + testserver.RefusingAddr(t) + " redis://" + testserver.RefusingAddr(t) + " redis://" + testserver.RefusingAddr(t)
 	waiter := begin(t, set, "run", "key", "--", "true")
 	r := run(t, set, "run", "--fail-on-outage", "key", "--", "true").expect(exit.Outage)
 	eventually(t, time.Minute, "the wait message", func() bool { return strings.Contains(waiter.stderr.String(), `waiting for "key"`) })
@@ -116,7 +116,7 @@ func TestUnusableStoreDirectoryIsNotReportedAsMissingExecutable(t *testing.T) {
 func TestErrorsAreNotTruncated(t *testing.T) {
 	_, set := newRedisSet(t, 5)
 	run(t, set, "run", "key", "--", "true").expect(0)
-	longer := set + " redis://" + testserver.Closed(t)
+	longer := set + " redis://" + testserver.RefusingAddr(t)
 	r := run(t, longer, "run", "--wait", "0", "key", "--", "true").expect(exit.Mismatch)
 	if text := r.stderr.String(); strings.Contains(text, "..") || !strings.Contains(text, "configured for a, b, c, d, e only") {
 		t.Errorf("the error is truncated:\n%s", text)

@@ -91,7 +91,7 @@ func TestChangeCommandRejectsInvalidChanges(t *testing.T) {
 	if r := run(t, all[0], "change", "--new-store", all[1], "done").expect(exit.Mismatch); !strings.Contains(r.stderr.String(), `"b"`) {
 		t.Errorf("the error does not name the store: %s", r.stderr)
 	}
-	away := "redis://" + testserver.Closed(t) + "?name=z"
+	away := "redis://" + testserver.RefusingAddr(t) + "?name=z"
 	if r := run(t, away, "change", "--new-max-ttl", "2m", "--wait", "2s", "done").expect(exit.Outage); !strings.Contains(r.stderr.String(), "z") {
 		t.Errorf("the error does not name the store: %s", r.stderr)
 	}

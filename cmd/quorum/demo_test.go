@@ -36,7 +36,7 @@ const demoAcquisitions = `(?m)^[1-9]\d* acquisitions`
 
 func TestDemoShowsExclusionAndIncreasingTokensWhileStoresFail(t *testing.T) {
 	t.Parallel()
-	r := runDemo(t, "redis://"+testserver.Closed(t), 4*time.Second, []string{"--seed", "3"},
+	r := runDemo(t, "redis://"+testserver.RefusingAddr(t), 4*time.Second, []string{"--seed", "3"},
 		`worker \d acquired the lock, token \d+, votes [a-e] [a-e] [a-e]`, `store [a-e] killed`, `store [a-e] restarted`,
 		`(?m)^overlaps: 0$`, `(?m)^tokens strictly increasing: yes \(\d+ tokens\)$`, demoAcquisitions)
 	if out := r.stdout.String(); strings.Contains(out, "\x1b") || r.stderr.String() != "" {
@@ -52,5 +52,5 @@ func TestDemoDoesNotKillUserServers(t *testing.T) {
 
 func TestDemoOnDeadServersFails(t *testing.T) {
 	t.Parallel()
-	run(t, "", "demo", "--duration", "300ms", "--store", "redis://"+testserver.Closed(t)).expect(exit.Failed)
+	run(t, "", "demo", "--duration", "300ms", "--store", "redis://"+testserver.RefusingAddr(t)).expect(exit.Failed)
 }

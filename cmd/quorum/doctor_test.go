@@ -115,6 +115,6 @@ func TestDoctorIgnoresOneStallButNotSlowConnections(t *testing.T) {
 	proxy.Resume()
 	stalled.expect(0)
 
-	proxy.Cold(4 * time.Second)
+	proxy.DelayFirstResponse(4 * time.Second)
 	run(t, set, "doctor").expect(70).output("warning  the ")
 }

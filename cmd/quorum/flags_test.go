@@ -15,7 +15,7 @@ func TestCallLimitAllowsForSlowConnections(t *testing.T) {
 	t.Parallel()
 	nodes, _ := newRedisSet(t, 1)
 	proxy := testserver.NewProxy(t, nodes[0].Addr)
-	proxy.Cold(2500 * time.Millisecond) // exceeds the default timeouts of the Redis client too
+	proxy.DelayFirstResponse(2500 * time.Millisecond) // exceeds the default timeouts of the Redis client too
 	set := "redis://" + proxy.Addr + "/0?name=a"
 	run(t, set, "run", "--try", defaultLimit, "early", "--", "true").expect(exit.Outage).mentions("--call-limit")
 	var all []*running
@@ -30,7 +30,7 @@ func TestCallLimitAllowsForSlowConnections(t *testing.T) {
 
 func TestAdministrativeCommandsHonorCallLimit(t *testing.T) {
 	proxy := testserver.NewProxy(t, testserver.Redis(t).Addr)
-	proxy.Cold(1200 * time.Millisecond)
+	proxy.DelayFirstResponse(1200 * time.Millisecond)
 	set := "redis://" + proxy.Addr + "?name=a"
 	run(t, set, "init", "--call-limit=20s", "--yes").expect(0)
 	run(t, set, "status", defaultLimit).expect(exit.Outage).output("--call-limit")

@@ -246,11 +246,11 @@ func confirm(stdin io.Reader, stderr io.Writer) error {
 		return exit.Usagef("init is safe only if no locks are held in these stores; pass --yes to confirm")
 	}
 	fmt.Fprint(stderr, "Initialization is safe only if no locks are held in these stores. Type yes to continue: ")
-	answer, err := bufio.NewReader(stdin).ReadString('\n')
+	response, err := bufio.NewReader(stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "yes" && answer != "y" {
+	if response = strings.ToLower(strings.TrimSpace(response)); response != "yes" && response != "y" {
 		return exit.Usagef("aborted; nothing was changed")
 	}
 	return nil

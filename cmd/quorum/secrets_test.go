@@ -104,7 +104,7 @@ func TestCLIOutputContainsNoSecrets(t *testing.T) {
 	holder.wait()
 	fmt.Fprint(&s.output, holder.stderr)
 
-	escaped, closed := url.UserPassword("user", secret).String(), testserver.Closed(t)
+	escaped, closed := url.UserPassword("user", secret).String(), testserver.RefusingAddr(t)
 	wrong := strings.ReplaceAll(set, "Vb9mT", "-wrong-Vb9mT")
 	file := filepath.Join(t.TempDir(), "stores")
 	if err := os.WriteFile(file, []byte(wrong), 0o644); err != nil {
@@ -215,16 +215,16 @@ func TestLibraryOutputContainsNoSecrets(t *testing.T) {
 
 func TestPasswordsAreRejectedInArgumentsAndMaskedInErrors(t *testing.T) {
 	const secret = "s3cr3tword"
-	r := run(t, stores(t), "run", "--try", "--store", "redis://:"+secret+"@"+testserver.Closed(t), "key", "--", "true").expect(64)
+	r := run(t, stores(t), "run", "--try", "--store", "redis://:"+secret+"@"+testserver.RefusingAddr(t), "key", "--", "true").expect(64)
 	if text := r.stderr.String(); strings.Contains(text, secret) || !strings.Contains(text, "QUORUM_STORES") || !strings.Contains(text, "--stores-file") {
 		t.Errorf("the error should hide the password and suggest QUORUM_STORES and --stores-file:\n%s", text)
 	}
-	r = run(t, "redis://:"+secret+"@"+testserver.Closed(t), "run", "--try", "key", "--", "true").expect(69)
+	r = run(t, "redis://:"+secret+"@"+testserver.RefusingAddr(t), "run", "--try", "key", "--", "true").expect(69)
 	if strings.Contains(r.stderr.String(), secret) {
 		t.Errorf("the error contains the password:\n%s", r.stderr)
 	}
 	file := filepath.Join(t.TempDir(), "stores")
-	text := "# the stores\n\nredis://:" + secret + "@" + testserver.Closed(t) + "\n"
+	text := "# the stores\n\nredis://:" + secret + "@" + testserver.RefusingAddr(t) + "\n"
 	for mode, warned := range map[os.FileMode]bool{0o604: true, 0o600: false} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

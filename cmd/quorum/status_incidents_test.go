@@ -200,7 +200,7 @@ func TestAnUnfinishedChangeIsReported(t *testing.T) {
 }
 
 func TestChangeStageIsUnknownWhileStoresAreDown(t *testing.T) {
-	away := "redis://" + testserver.Closed(t) + "?name=z"
+	away := "redis://" + testserver.RefusingAddr(t) + "?name=z"
 	run(t, away, "change", "--new-max-ttl", "2m").expect(exit.Outage).output("stage: unknown")
 	got := decodeOutput[changeJSON](t, run(t, away, "change", "--new-max-ttl", "2m", "--json").expect(exit.Outage))
 	if got.Stage != "unknown" || got.Stores[0].Stage != "unknown" || got.Stores[0].ErrorKind != failure.Unreachable {

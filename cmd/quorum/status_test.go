@@ -138,7 +138,7 @@ func TestStatusExitCodes(t *testing.T) {
 	}
 	hold(t, set, "key")
 	run(t, set, "status", "key").expect(75)
-	if got := decodeStatus(t, run(t, "redis://"+testserver.Closed(t), "status", "--json", "key").expect(69).stdout.String()); got.Verdict != "unknown" {
+	if got := decodeStatus(t, run(t, "redis://"+testserver.RefusingAddr(t), "status", "--json", "key").expect(69).stdout.String()); got.Verdict != "unknown" {
 		t.Errorf("verdict %s, want unknown", got.Verdict)
 	}
 	run(t, set, "status", "a", "b").expect(64)

@@ -13,10 +13,10 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Everyday tests the common operations on an unused server: it initializes the store, acquires,
+// BasicOperations tests the common operations on an unused server: it initializes the store, acquires,
 // renews, inspects, awaits and releases a lock, and runs a job once. open must return a store with
 // a new client that has only the documented permissions.
-func Everyday(t *testing.T, open func() quorum.Store) {
+func BasicOperations(t *testing.T, open func() quorum.Store) {
 	t.Helper()
 	waits := make(chan struct{}, 100)
 	observe := quorum.Observe(func(e quorum.Event) {
@@ -28,7 +28,7 @@ func Everyday(t *testing.T, open func() quorum.Store) {
 		}
 	})
 	first, second := open(), open()
-	options := append(slices.Clone(steady), observe)
+	options := append(slices.Clone(longTimeouts), observe)
 	locks, others := Locker(t, first, options...), Locker(t, second, options...)
 	Initialize(t, locks)
 	lease, err := locks.Acquire(t.Context(), "k")
@@ -81,9 +81,9 @@ func Everyday(t *testing.T, open func() quorum.Store) {
 	}
 }
 
-// Complaints sends every kind of request to an unused store, and returns the errors and the
+// CollectErrors sends every kind of request to an unused store, and returns the errors and the
 // store's advice.
-func Complaints(t *testing.T, s quorum.Store) string {
+func CollectErrors(t *testing.T, s quorum.Store) string {
 	t.Helper()
 	const ttl = 10 * time.Minute
 	ctx := t.Context()
@@ -137,8 +137,8 @@ func Complaints(t *testing.T, s quorum.Store) string {
 	return ""
 }
 
-// Secured tests a store whose server requires mutual TLS.
-type Secured struct {
+// MutualTLS tests a store whose server requires mutual TLS.
+type MutualTLS struct {
 	Opener quorum.Opener
 	// Good is a valid DSN for an unused server.
 	Good string
@@ -147,7 +147,7 @@ type Secured struct {
 }
 
 // Run checks that a lock can be acquired with Good but not with Bad.
-func (s Secured) Run(t *testing.T) {
+func (s MutualTLS) Run(t *testing.T) {
 	t.Helper()
 	l := s.open(t, s.Good)
 	Initialize(t, l)
@@ -173,7 +173,7 @@ func (s Secured) Run(t *testing.T) {
 }
 
 // open returns a Locker with a long call timeout, so that a timeout does not hide the real error.
-func (s Secured) open(t *testing.T, dsn string) *quorum.Locker {
+func (s MutualTLS) open(t *testing.T, dsn string) *quorum.Locker {
 	t.Helper()
 	set, err := quorum.Open(t.Context(), []string{dsn}, s.Opener)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Cleaned tests stores that delete the counters of idle locks. Goroutines acquire and release
+// CounterCleanup tests stores that delete the counters of idle locks. Goroutines acquire and release
 // locks while counters are continuously deleted. Fencing tokens must never repeat or decrease.
-type Cleaned struct {
+type CounterCleanup struct {
 	Clients []quorum.Store // of one store
 	Workers int
 	Rounds  int                                         // per worker
@@ -21,7 +21,7 @@ type Cleaned struct {
 }
 
 // Run runs the test.
-func (c Cleaned) Run(t *testing.T) {
+func (c CounterCleanup) Run(t *testing.T) {
 	var mu sync.Mutex
 	last, grants, deleted := map[string]int64{}, 0, 0
 	stop := make(chan struct{})
@@ -75,9 +75,9 @@ func (c Cleaned) Run(t *testing.T) {
 	t.Logf("%d grants, %d counters deleted", grants, deleted)
 }
 
-// TextsEnd tests that lock values expire and are removed in stores without server-side code, where
+// ValueExpiry tests that lock values expire and are removed in stores without server-side code, where
 // only client clocks determine expiry.
-type TextsEnd struct {
+type ValueExpiry struct {
 	Store interface {
 		quorum.Store
 		quorum.ValueStore
@@ -89,7 +89,7 @@ type TextsEnd struct {
 }
 
 // Run runs the test.
-func (x TextsEnd) Run(t *testing.T) {
+func (x ValueExpiry) Run(t *testing.T) {
 	swap := func(key string, keep time.Duration, old, put, want string) {
 		t.Helper()
 		r := x.Request(key)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Documented fails the test unless the package's doc.go contains each of texts, ignoring line breaks.
-func Documented(t testing.TB, texts ...string) {
+// WantDocumented fails the test unless the package's doc.go contains each of texts, ignoring line breaks.
+func WantDocumented(t testing.TB, texts ...string) {
 	t.Helper()
 	source, err := os.ReadFile("doc.go")
 	if err != nil {

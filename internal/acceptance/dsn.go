@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Names checks the store name that an opener derives from each DSN in want.
-func Names(t *testing.T, o quorum.Opener, want map[string]string) {
+// WantStoreNames checks the store name that an opener derives from each DSN in want.
+func WantStoreNames(t *testing.T, o quorum.Opener, want map[string]string) {
 	t.Helper()
 	for dsn, name := range want {
 		set, err := quorum.Open(t.Context(), []string{dsn}, o)
@@ -34,7 +34,7 @@ func SameServer(t *testing.T, members ...quorum.Store) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := quorum.New(set, steady...)
+	l, err := quorum.New(set, longTimeouts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,8 +45,8 @@ func SameServer(t *testing.T, members ...quorum.Store) {
 	}
 }
 
-// Opened returns the store for a DSN and closes it when the test ends.
-func Opened(t *testing.T, o quorum.Opener, dsn string) quorum.Store {
+// MustOpen returns the store for a DSN and closes it when the test ends.
+func MustOpen(t *testing.T, o quorum.Opener, dsn string) quorum.Store {
 	t.Helper()
 	set, err := quorum.Open(t.Context(), []string{dsn}, o)
 	if err != nil {

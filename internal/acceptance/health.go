@@ -49,7 +49,7 @@ type Unwritable struct {
 // Run checks that the store is unavailable exactly while it rejects writes.
 func (u Unwritable) Run(t *testing.T) {
 	t.Helper()
-	l := Locker(t, u.Store, steady...)
+	l := Locker(t, u.Store, longTimeouts...)
 	Initialize(t, l)
 	Cycle(t, l, "k")
 	AwaitWritable(t, l) // so that the next probe finds whatever this one leaves
@@ -73,10 +73,10 @@ func (u Unwritable) Run(t *testing.T) {
 // writer and reader must be the same store on an unused server.
 func ReadOnlyAccount(t *testing.T, writer, reader quorum.Store) {
 	t.Helper()
-	locks := Locker(t, writer, steady...)
+	locks := Locker(t, writer, longTimeouts...)
 	Initialize(t, locks)
 	Cycle(t, locks, "k")
-	if store := AwaitWritable(t, Locker(t, reader, steady...)).Stores[0]; !errors.Is(store.ProbeErr, fs.ErrPermission) {
+	if store := AwaitWritable(t, Locker(t, reader, longTimeouts...)).Stores[0]; !errors.Is(store.ProbeErr, fs.ErrPermission) {
 		t.Errorf("ProbeErr = %v, want fs.ErrPermission", store.ProbeErr)
 	}
 }
@@ -84,23 +84,23 @@ func ReadOnlyAccount(t *testing.T, writer, reader quorum.Store) {
 // testInspectBindsNothing tests that a health check with a mistaken configuration does not bind
 // unused stores to it.
 func testInspectBindsNothing(t *testing.T, s *Set) {
-	inspect(t, s.Locker(append(slices.Clone(steady), quorum.MaxTTL(time.Hour))...))
-	for i, sp := range s.Spoil {
+	inspect(t, s.Locker(append(slices.Clone(longTimeouts), quorum.MaxTTL(time.Hour))...))
+	for i, sp := range s.Faults {
 		if calls := sp.Log(storetest.Verbs(storetest.VerbAcquire)); len(calls) > 0 {
 			t.Errorf("the unused store %s was probed: %v", s.Members[i].Store.Name(), calls)
 		}
 	}
-	Cycle(t, s.Fresh(steady...), "k")
+	Cycle(t, s.InitLocker(longTimeouts...), "k")
 }
 
 // testConcurrentProbes tests that clients that probe at the same time do not fail each other.
 func testConcurrentProbes(t *testing.T, s *Set) {
-	l := s.Fresh(steady...)
+	l := s.InitLocker(longTimeouts...)
 	Cycle(t, l, "k")
 	AwaitWritable(t, l)
 	var all sync.WaitGroup
 	for range 6 {
-		client := s.Locker(steady...)
+		client := s.Locker(longTimeouts...)
 		all.Go(func() { // ends with the inspection
 			status, _ := client.Inspect(t.Context(), "k")
 			for _, store := range status.Stores {
@@ -111,7 +111,7 @@ func testConcurrentProbes(t *testing.T, s *Set) {
 		})
 	}
 	all.Wait()
-	for i, sp := range s.Spoil {
+	for i, sp := range s.Faults {
 		calls := sp.Log(storetest.Verbs(storetest.VerbAcquire))
 		probe := calls[len(calls)-1].Request
 		if inspector, ok := quorum.As[quorum.Inspector](s.Members[i].Store); ok {

@@ -21,7 +21,7 @@ type Hold struct {
 	Shared      bool // held as a reader
 }
 
-// History checks the intervals that the holders of one lock reported. Unlike a [Section], it
+// History checks the intervals that the holders of one lock reported. Unlike a [CriticalSection], it
 // tolerates a process that pauses for longer than its lease.
 type History struct {
 	mu    sync.Mutex

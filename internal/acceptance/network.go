@@ -13,20 +13,20 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Cold tests stores whose clients have no connection yet.
-type Cold struct {
+// ColdStart tests stores whose clients have no connection yet.
+type ColdStart struct {
 	// Open returns a Locker with new clients. The stores must be initialized.
 	Open func(options ...quorum.Option) *quorum.Locker
 	// Slow delays each connection that is made from now on.
 	Slow func(d time.Duration)
-	// Keeps indicates that the client reuses a connection that was established after its call timed out.
-	Keeps bool
+	// ReusesLateConn indicates that the client reuses a connection that was established after its call timed out.
+	ReusesLateConn bool
 }
 
 // Run tests that slow connections are never reported as contention. If they are established within
 // the call timeout, the first attempt succeeds. Otherwise the error reports a timeout, and the
 // store votes again later.
-func (c Cold) Run(t *testing.T) {
+func (c ColdStart) Run(t *testing.T) {
 	t.Helper()
 	c.Slow(300 * time.Millisecond)
 	l := c.Open(quorum.CallLimit(10 * time.Second))
@@ -37,7 +37,7 @@ func (c Cold) Run(t *testing.T) {
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if !c.Keeps {
+	if !c.ReusesLateConn {
 		return
 	}
 	const delay = 600 * time.Millisecond
@@ -77,9 +77,9 @@ func (c Cold) Run(t *testing.T) {
 	})
 }
 
-// Cut tests a store on a network that silently drops the traffic of open connections, while new
+// DroppedConnections tests a store on a network that silently drops the traffic of open connections, while new
 // connections work.
-type Cut struct {
+type DroppedConnections struct {
 	// Store reaches its server over that network. The server was never used.
 	Store quorum.Store
 	// Forget starts dropping the traffic of all open connections.
@@ -90,7 +90,7 @@ type Cut struct {
 
 // Run tests that at most two calls fail, and that a waiter is notified of a release long before it
 // would poll, which is when the holder's vote expires.
-func (c Cut) Run(t *testing.T) {
+func (c DroppedConnections) Run(t *testing.T) {
 	waits := make(chan struct{})
 	var once sync.Once
 	others := Locker(t, c.Other, quorum.TTL(time.Minute), quorum.CallLimit(15*time.Second))

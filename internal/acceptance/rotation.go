@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorum/internal/opener/credentials"
 )
 
-// Rotating opens a store that is closed with the test. rotate gives it the credentials of another
+// OpenRotatable opens a store that is closed with the test. rotate gives it the credentials of another
 // DSN, as a reload does.
-func Rotating(t *testing.T, o quorum.Opener, dsn string) (s quorum.Store, rotate func(to string)) {
+func OpenRotatable(t *testing.T, o quorum.Opener, dsn string) (s quorum.Store, rotate func(to string)) {
 	t.Helper()
 	ctx, sources := credentials.Collect(t.Context())
 	set, err := quorum.Open(ctx, []string{dsn}, o)

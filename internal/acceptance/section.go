@@ -15,9 +15,9 @@ import (
 	"testing"
 )
 
-// Section is a critical section that checks, independently of this library, that writers are
+// CriticalSection is a critical section that checks, independently of this library, that writers are
 // exclusive and that fencing tokens increase. The zero value is ready to use.
-type Section struct {
+type CriticalSection struct {
 	mu               sync.Mutex
 	writers, readers int   // currently inside
 	highest          int64 // highest token seen
@@ -79,7 +79,7 @@ type client struct {
 }
 
 // Enter records that a writer with a token enters.
-func (s *Section) Enter(token int64) {
+func (s *CriticalSection) Enter(token int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if token <= s.highest {
@@ -93,13 +93,13 @@ func (s *Section) Enter(token int64) {
 }
 
 // Leave records that a writer leaves.
-func (s *Section) Leave() {
+func (s *CriticalSection) Leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writers--
 }
 
-func (s *Section) enterReader(token int64) {
+func (s *CriticalSection) enterReader(token int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if token <= s.highestWriter {
@@ -112,21 +112,21 @@ func (s *Section) enterReader(token int64) {
 	s.entries++
 }
 
-func (s *Section) leaveReader() {
+func (s *CriticalSection) leaveReader() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.readers--
 }
 
 // Entries returns the number of entries so far.
-func (s *Section) Entries() int {
+func (s *CriticalSection) Entries() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries
 }
 
 // Check fails the test unless there were n entries and no violation.
-func (s *Section) Check(t *testing.T, n int) {
+func (s *CriticalSection) Check(t *testing.T, n int) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +139,7 @@ func (s *Section) Check(t *testing.T, n int) {
 }
 
 // Turns returns the order in which the clients entered.
-func (s *Section) Turns() Turns {
+func (s *CriticalSection) Turns() Turns {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.turns
@@ -147,7 +147,7 @@ func (s *Section) Turns() Turns {
 
 // listen accepts reports from other processes and returns the socket path. It sends no response
 // until all clients have connected.
-func (s *Section) listen(t *testing.T, clients int) (path string) {
+func (s *CriticalSection) listen(t *testing.T, clients int) (path string) {
 	t.Helper()
 	s.expected, s.connected = clients, make(chan struct{})
 	path = filepath.Join(t.TempDir(), "section")
@@ -168,7 +168,7 @@ func (s *Section) listen(t *testing.T, clients int) (path string) {
 	return path
 }
 
-func (s *Section) serve(ctx context.Context, conn net.Conn) {
+func (s *CriticalSection) serve(ctx context.Context, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	c := s.addClient()
 	defer s.update(func() { c.done = true })
@@ -189,7 +189,7 @@ func (s *Section) serve(ctx context.Context, conn net.Conn) {
 }
 
 // awaitOthers returns once every unfinished client other than the holder is in the stores' queues.
-func (s *Section) awaitOthers(ctx context.Context, holder *client) {
+func (s *CriticalSection) awaitOthers(ctx context.Context, holder *client) {
 	queued := eventually(awaitLimit, func() bool {
 		processes, allWaiting := s.waitingProcesses(holder)
 		return ctx.Err() != nil || allWaiting && s.queued() >= processes
@@ -203,7 +203,7 @@ func (s *Section) awaitOthers(ctx context.Context, holder *client) {
 
 // waitingProcesses returns the number of processes with a waiting client, each of which has one
 // queue entry. all reports whether every unfinished client other than the holder is waiting.
-func (s *Section) waitingProcesses(holder *client) (n int, all bool) {
+func (s *CriticalSection) waitingProcesses(holder *client) (n int, all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.violations) > 0 {
@@ -222,13 +222,13 @@ func (s *Section) waitingProcesses(holder *client) (n int, all bool) {
 	return len(pids), true
 }
 
-func (s *Section) update(f func()) {
+func (s *CriticalSection) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
-func (s *Section) addClient() *client {
+func (s *CriticalSection) addClient() *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := &client{}
@@ -251,7 +251,7 @@ const (
 )
 
 // handle records a line that a client reported.
-func (s *Section) handle(c *client, line string) {
+func (s *CriticalSection) handle(c *client, line string) {
 	report, argument, _ := strings.Cut(line, " ")
 	number, err := strconv.ParseInt(argument, 10, 64)
 	switch report {
@@ -283,7 +283,7 @@ func (s *Section) handle(c *client, line string) {
 }
 
 // clientDone compares the clients' entry counts when the first client finishes.
-func (s *Section) clientDone() {
+func (s *CriticalSection) clientDone() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.turns.Most > 0 {

@@ -28,7 +28,7 @@ type Member struct {
 type Set struct {
 	Store   *quorum.CombinedStore
 	Members []Member
-	Spoil   []*storetest.Spoiled
+	Faults  []*storetest.Spoiled
 
 	t      *testing.T
 	mu     sync.Mutex
@@ -43,7 +43,7 @@ func Combine(t *testing.T, members []Member) *Set {
 	for _, m := range members {
 		sp := storetest.Spoil(m.Store)
 		t.Cleanup(sp.Close)
-		s.Spoil = append(s.Spoil, sp)
+		s.Faults = append(s.Faults, sp)
 		stores = append(stores, sp)
 	}
 	var err error
@@ -74,8 +74,8 @@ func Locker(t testing.TB, s quorum.Store, options ...quorum.Option) *quorum.Lock
 	return l
 }
 
-// Fresh initializes the set and returns a Locker for it.
-func (s *Set) Fresh(options ...quorum.Option) *quorum.Locker {
+// InitLocker initializes the set and returns a Locker for it.
+func (s *Set) InitLocker(options ...quorum.Option) *quorum.Locker {
 	s.t.Helper()
 	l := s.Locker(options...)
 	Initialize(s.t, l)
@@ -88,16 +88,16 @@ func (s *Set) observe(e quorum.Event) {
 	s.events = append(s.events, e)
 }
 
-// Seen returns the events of a kind so far.
-func (s *Set) Seen(kind quorum.EventKind) []quorum.Event {
+// Events returns the events of a kind so far.
+func (s *Set) Events(kind quorum.EventKind) []quorum.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(s.events), func(e quorum.Event) bool { return e.Kind != kind })
 }
 
-// Cut makes members unreachable, and all others reachable.
-func (s *Set) Cut(members ...int) {
-	for i, sp := range s.Spoil {
+// Disconnect makes members unreachable, and all others reachable.
+func (s *Set) Disconnect(members ...int) {
+	for i, sp := range s.Faults {
 		if slices.Contains(members, i) {
 			sp.Set(storetest.Always(storetest.Fail(quorum.Undelivered(errors.New("cut off")))))
 		} else {

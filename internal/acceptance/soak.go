@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Soak runs several processes that contend for one lock, and checks mutual exclusion with a [Section].
+// Soak runs several processes that contend for one lock, and checks mutual exclusion with a [CriticalSection].
 type Soak struct {
 	Processes, Rounds int
 	Workers           int             // goroutines per process; the default is 1
@@ -27,9 +27,9 @@ type Soak struct {
 	DSNs              []string
 	// Open opens the set in each process.
 	Open func(ctx context.Context, dsns []string) (*quorum.CombinedStore, error)
-	// Trouble runs concurrently with the workers and may stop and restart servers; entered returns the number
+	// InjectFaults runs concurrently with the workers and may stop and restart servers; entered returns the number
 	// of entries so far.
-	Trouble func(entered func() int)
+	InjectFaults func(entered func() int)
 	// Paced makes each holder keep the lock until all other workers are queued.
 	Paced bool
 }
@@ -53,7 +53,7 @@ func (s Soak) Run(t *testing.T) Turns {
 	}
 	turns := s.run(t)
 	turns.repeatPaced = func(t *testing.T) Turns {
-		s.Trouble, s.Paced = nil, true
+		s.InjectFaults, s.Paced = nil, true
 		return s.run(t)
 	}
 	return turns
@@ -71,7 +71,7 @@ func (s Soak) run(t *testing.T) Turns {
 	}
 	defer func() { _ = l.Close(context.WithoutCancel(t.Context())) }()
 	Initialize(t, l)
-	section := &Section{}
+	section := &CriticalSection{}
 	if s.Paced {
 		section.queued = func() int { return majorityQueue(t.Context(), l, "job") }
 	}
@@ -86,8 +86,8 @@ func (s Soak) run(t *testing.T) Turns {
 			}
 		})
 	}
-	if s.Trouble != nil {
-		s.Trouble(section.Entries)
+	if s.InjectFaults != nil {
+		s.InjectFaults(section.Entries)
 	}
 	wait.Wait()
 	section.Check(t, s.Processes*s.Workers*s.Rounds)

@@ -74,8 +74,8 @@ func WantOutcome(t testing.TB, err error, want quorum.Outcome) {
 // awaitLimit distinguishes a hang from a slow machine.
 const awaitLimit = 2 * time.Minute
 
-// steady holds settings under which nothing expires on a loaded machine.
-var steady = []quorum.Option{quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(15 * time.Second)}
+// longTimeouts holds settings under which nothing expires on a loaded machine.
+var longTimeouts = []quorum.Option{quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(15 * time.Second)}
 
 // Initialize calls Init until it succeeds, because its calls may time out on a loaded machine.
 func Initialize(t testing.TB, l *quorum.Locker) {

@@ -51,9 +51,9 @@ func (s Suite) short() []quorum.Option {
 // testTokensIncrease tests that fencing tokens increase across random quorums, even if one member's
 // counter is far ahead.
 func testTokensIncrease(t *testing.T, s *Set) {
-	l, n := s.Fresh(steady...), len(s.Members)
+	l, n := s.InitLocker(longTimeouts...), len(s.Members)
 	minority := (n - 1) / 2
-	s.Cut(others(n, 0)...)
+	s.Disconnect(others(n, 0)...)
 	for range 20 {
 		if lease, err := l.TryAcquire(t.Context(), "job", quorum.AskOrder(quorum.AllAtOnce)); err == nil {
 			t.Fatalf("acquired the lock with one member of %d: %v", n, lease.Votes())
@@ -64,7 +64,7 @@ func testTokensIncrease(t *testing.T, s *Set) {
 	last := int64(0)
 	for round := range 40 {
 		unreachable := random.Perm(n)[:minority]
-		s.Cut(unreachable...)
+		s.Disconnect(unreachable...)
 		token := Cycle(t, l, "job")
 		if token <= last {
 			t.Fatalf("round %d without members %v: token %d after %d (QUORUM_SEED=%d)", round, unreachable, token, last, seed)
@@ -86,7 +86,7 @@ func others(n, except int) []int {
 // testNewKeysNeedNoConfirmation tests that stores of all kinds start the counter of a new key at the
 // same number, so that no vote has to be confirmed with a higher token.
 func testNewKeysNeedNoConfirmation(t *testing.T, s *Set) {
-	l := s.Fresh(steady...)
+	l := s.InitLocker(longTimeouts...)
 	Cycle(t, l, "first")
 	const names = 30
 	last := Cycle(t, l, "name-0")
@@ -94,7 +94,7 @@ func testNewKeysNeedNoConfirmation(t *testing.T, s *Set) {
 		Cycle(t, l, "name-"+strconv.Itoa(i+1))
 	}
 	confirms := 0
-	for _, sp := range s.Spoil {
+	for _, sp := range s.Faults {
 		confirms += len(sp.Log(storetest.Verbs(storetest.VerbExtend)))
 	}
 	// The high-water mark advances every five minutes, possibly between two members' responses.
@@ -108,22 +108,22 @@ func testNewKeysNeedNoConfirmation(t *testing.T, s *Set) {
 
 // testAnyMemberUnavailable cuts each member off in turn while a lock is held and renewed.
 func testAnyMemberUnavailable(t *testing.T, s *Set) {
-	l := s.Fresh(steady...)
+	l := s.InitLocker(longTimeouts...)
 	lease := Acquire(t, l, "job")
 	for i := range s.Members {
-		s.Cut()
+		s.Disconnect()
 		Poll(t, time.Minute, "a vote from every member", func() bool {
 			// A store may have the vote before the holder has received the response.
 			return lease.Extend(t.Context(), time.Minute) == nil && s.Holders(l, "job") == len(s.Members) &&
 				!slices.ContainsFunc(lease.Votes(), func(v quorum.Vote) bool { return v.Outcome != quorum.OutcomeGranted })
 		})
-		s.Cut(i)
+		s.Disconnect(i)
 		if err := lease.Extend(t.Context(), time.Minute); err != nil {
 			t.Errorf("extend without %s: %v", s.Members[i].Store.Name(), err)
 		}
 		Held(t, l, "job", "without "+s.Members[i].Store.Name())
 	}
-	s.Cut()
+	s.Disconnect()
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -141,9 +141,9 @@ func (s Suite) testNoSecondHolder(t *testing.T) {
 		t.Run(m.Store.Name(), func(t *testing.T) {
 			set := Combine(t, s.New(t))
 			n := len(set.Members)
-			l := set.Fresh(steady...)
+			l := set.InitLocker(longTimeouts...)
 			unreachable := others(n, i)[:(n-1)/2]
-			set.Cut(unreachable...)
+			set.Disconnect(unreachable...)
 			holder := Acquire(t, l, "job", quorum.NoRenew()) // a renewal would add a vote to the members that return
 			Poll(t, time.Minute, "the requests to unreachable members to fail", func() bool {
 				return !slices.ContainsFunc(unreachable, func(j int) bool { return holder.Votes()[j].Outcome != quorum.OutcomeUndelivered })
@@ -151,15 +151,15 @@ func (s Suite) testNoSecondHolder(t *testing.T) {
 			set.Members[i].Forget()
 			rest := others(n, i)
 			rest = rest[len(unreachable):]
-			set.Cut(rest...) // the contender reaches no member that still has the vote
-			contender, err := set.Locker(steady...).TryAcquire(t.Context(), "job")
+			set.Disconnect(rest...) // the contender reaches no member that still has the vote
+			contender, err := set.Locker(longTimeouts...).TryAcquire(t.Context(), "job")
 			if contender != nil || !errors.Is(err, quorum.ErrNoQuorum) {
 				t.Errorf("TryAcquire while token %v is held = %v, %v; want ErrNoQuorum", holder.Token(), contender, err)
 			}
 			if holder.Err() != nil {
 				t.Errorf("the holder lost its lease: %v", holder.Err())
 			}
-			set.Cut()
+			set.Disconnect()
 		})
 	}
 }
@@ -168,7 +168,7 @@ func (s Suite) testNoSecondHolder(t *testing.T) {
 // other members, regardless of their kind.
 func (s Suite) testRollingDataLoss(t *testing.T) {
 	set := Combine(t, s.New(t))
-	l := set.Fresh(s.short()...)
+	l := set.InitLocker(s.short()...)
 	last := int64(0)
 	for i, m := range set.Members {
 		token := Cycle(t, l, "job")
@@ -194,7 +194,7 @@ func (s Suite) testRollingDataLoss(t *testing.T) {
 // testTotalDataLoss tests that a set grants locks again, with higher tokens, after all members lost their data.
 func (s Suite) testTotalDataLoss(t *testing.T) {
 	set := Combine(t, s.New(t))
-	l := set.Fresh(s.short()...)
+	l := set.InitLocker(s.short()...)
 	before := Cycle(t, l, "job")
 	wiped, start := 0, time.Now()
 	for _, m := range set.Members {
@@ -217,7 +217,7 @@ func (s Suite) testTotalDataLoss(t *testing.T) {
 	if lease.Token() <= before {
 		t.Errorf("token %d after %d", lease.Token(), before)
 	}
-	Await(t, "EventRefilled", func() bool { return len(set.Seen(quorum.EventRefilled)) > 0 })
+	Await(t, "EventRefilled", func() bool { return len(set.Events(quorum.EventRefilled)) > 0 })
 	_ = lease.Release(t.Context())
 }
 
@@ -238,9 +238,9 @@ func Seed(t *testing.T) uint64 {
 // Each store must reject the old token and return its counter, accept a token above the counter,
 // and extend that vote with a higher one.
 func testRepairAfterOtherOwners(t *testing.T, s *Set) {
-	Cycle(t, s.Fresh(steady...), "job")
+	Cycle(t, s.InitLocker(longTimeouts...), "job")
 	var template quorum.Request
-	for _, sp := range s.Spoil {
+	for _, sp := range s.Faults {
 		for _, c := range sp.Log(storetest.Verbs(storetest.VerbAcquire)) {
 			template = c.Request
 		}

@@ -33,7 +33,7 @@ func (o TakeOver) Run(t *testing.T) {
 		o.work(t)
 		return
 	}
-	l := o.locker(t, steady...)
+	l := o.locker(t, longTimeouts...)
 	Initialize(t, l)
 	token := o.testKilledHolder(t, l)
 	o.testResume(t, l, token)
@@ -131,7 +131,7 @@ func (o TakeOver) startHolder(t *testing.T, kind string) (*exec.Cmd, string) {
 // work runs in the other process.
 func (o TakeOver) work(t *testing.T) {
 	if os.Getenv(takeOverKind) == "marshal" {
-		text, err := Acquire(t, o.locker(t, steady...), "job").Marshal()
+		text, err := Acquire(t, o.locker(t, longTimeouts...), "job").Marshal()
 		if err != nil {
 			t.Fatal(err)
 		}

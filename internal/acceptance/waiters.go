@@ -181,7 +181,7 @@ func LostWake(t *testing.T, holder, waiter *quorum.Locker, watch *LossyWatch, qu
 func Readers(t *testing.T, open func() *quorum.CombinedStore) {
 	t.Helper()
 	locker := func() *quorum.Locker {
-		return Locker(t, open(), steady...)
+		return Locker(t, open(), longTimeouts...)
 	}
 	writer := locker()
 	Initialize(t, writer)

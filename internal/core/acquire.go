@@ -27,7 +27,7 @@ func tally(members []member, token int64, turnsOnly bool) votes {
 			}
 			v.token = max(v.token, m.token)
 		}
-		if m.vote == notAsked && !turnsOnly || m.vote == pending && !m.givenUp {
+		if m.vote == notRequested && !turnsOnly || m.vote == pending && !m.givenUp {
 			v.open = v.open.With(i)
 		}
 		if m.outcome == Twin {
@@ -42,10 +42,10 @@ func tally(members []member, token int64, turnsOnly bool) votes {
 	return v
 }
 
-// ask decides the attempt's next action: query more stores, confirm the token, succeed or fail.
-func (q *Quorum) ask(now clock.Instant) {
+// requestVotes decides the attempt's next action: query more stores, confirm the token, succeed or fail.
+func (q *Quorum) requestVotes(now clock.Instant) {
 	if q.turnsOnly {
-		q.askSpares(now)
+		q.requestSpareVotes(now)
 	}
 	v := tally(q.members, q.maxToken, q.turnsOnly)
 	// The token never decreases during an attempt, even if the vote that supplied it is lost. A
@@ -56,8 +56,8 @@ func (q *Quorum) ask(now clock.Instant) {
 	}
 	rule := q.cfg.Rule
 	switch {
-	case q.refusedByFirst(v.usable) && q.cancelReason() == FailureHeld:
-		q.concede(now)
+	case q.rejectedByFirst(v.usable) && q.cancelReason() == FailureHeld:
+		q.failAsContended(now)
 	case rule.Met(v.confirmed):
 		q.win(now)
 	case now >= q.deadline():
@@ -69,7 +69,7 @@ func (q *Quorum) ask(now clock.Instant) {
 	case rule.Met(v.usable):
 		q.confirm(now, v.usable&^v.confirmed)
 	case q.overruled(v.usable) && q.cancelReason() == FailureHeld:
-		q.concede(now)
+		q.failAsContended(now)
 	case v.open == 0 || !rule.Met(v.usable|v.open|v.twins):
 		if q.retryRejected(now, v.usable) {
 			return
@@ -77,23 +77,23 @@ func (q *Quorum) ask(now clock.Instant) {
 		// Duplicate servers count as possible votes here. The finding that two members share a
 		// server may be stale, in which case the other member's response corrects it.
 		switch why := q.failureReason(); {
-		case why == FailureNoQuorum && v.open != 0 && q.servesOthers(v.open):
-			q.askMore(now, v.usable) // their responses distinguish an outage from a configuration mismatch
+		case why == FailureNoQuorum && v.open != 0 && q.configMismatch(v.open):
+			q.requestMoreVotes(now, v.usable) // their responses distinguish an outage from a configuration mismatch
 		case why == FailureHeld && !q.turnsOnly:
-			q.concede(now)
+			q.failAsContended(now)
 		case why != FailureNoQuorum || q.awaited() == 0 || q.outage(): // otherwise even a slow store may still report a holder
 			q.fail(now, why)
 		}
 	case !q.turnsOnly:
-		q.askMore(now, v.usable)
+		q.requestMoreVotes(now, v.usable)
 	}
 }
 
-// concede fails the attempt as contention without waiting for the other stores, unless a quorum would
+// failAsContended fails the attempt as contention without waiting for the other stores, unless a quorum would
 // need doubtful ones. The rejection may then hide an outage, so it waits for their responses.
-func (q *Quorum) concede(now clock.Instant) {
-	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notAsked })
-	doubtful := unheard & q.doubtful()
+func (q *Quorum) failAsContended(now clock.Instant) {
+	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notRequested })
+	doubtful := unheard & q.suspectStores()
 	if doubtful == 0 || q.cfg.Rule.Met((q.mayGrant()|unheard)&^doubtful) {
 		q.fail(now, FailureHeld)
 		return
@@ -103,16 +103,16 @@ func (q *Quorum) concede(now clock.Instant) {
 		if q.cfg.Rule.Met(q.mayGrant()&^doubtful | due) {
 			return
 		}
-		if i := q.identity.Ranking.At(n); doubtful.Has(i) && q.members[i].vote == notAsked {
+		if i := q.identity.Ranking.At(n); doubtful.Has(i) && q.members[i].vote == notRequested {
 			q.requestVote(now, i)
 		}
 	}
 }
 
-// doubtful returns the stores that cannot be presumed to work, because their previous call failed or
+// suspectStores returns the stores that cannot be presumed to work, because their previous call failed or
 // they have never responded. A waiter presumes the latter to work, since its polls correct the result,
 // and so does an order that queries the stores one by one.
-func (q *Quorum) doubtful() (stores Set) {
+func (q *Quorum) suspectStores() (stores Set) {
 	for i := range q.members {
 		m := &q.members[i]
 		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues
@@ -123,16 +123,16 @@ func (q *Quorum) doubtful() (stores Set) {
 	return stores
 }
 
-// askSpares adds the stores in which the lease never queued to the attempt, once a store that gave
+// requestSpareVotes adds the stores in which the lease never queued to the attempt, once a store that gave
 // a turn is slow or has failed.
-func (q *Quorum) askSpares(now clock.Instant) {
+func (q *Quorum) requestSpareVotes(now clock.Instant) {
 	granted := q.membersWhere(func(m *member) bool { return m.vote == granted })
 	if now >= q.deadline() || q.cfg.Rule.Met(granted) {
 		return
 	}
 	for i := range q.members {
-		if q.members[i].lastAttempt == 0 && !q.spare(i) {
-			q.AskOne(now, i)
+		if q.members[i].lastAttempt == 0 && !q.skipsQueue(i) {
+			q.RequestOne(now, i)
 		}
 	}
 }
@@ -151,15 +151,15 @@ func (q *Quorum) confirm(now clock.Instant, lagging Set) {
 	}
 }
 
-// askMore queries further stores, up to the concurrency limit. A store that is slower than usual
+// requestMoreVotes queries further stores, up to the concurrency limit. A store that is slower than usual
 // does not count toward the limit, so the next store gets a hedged request.
-func (q *Quorum) askMore(now clock.Instant, votes Set) {
+func (q *Quorum) requestMoreVotes(now clock.Instant, votes Set) {
 	waiting := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.givenUp && !m.slow })
 	if q.arbitrated() && (q.blocking == 0 || votes != 0) {
-		q.askArbitrated(now, votes, waiting)
+		q.requestArbitrated(now, votes, waiting)
 		return
 	}
-	for i := q.nextToAsk(); i >= 0 && waiting.Len() < q.parallelism(votes); i = q.nextToAsk() {
+	for i := q.nextToRequest(); i >= 0 && waiting.Len() < q.parallelism(votes); i = q.nextToRequest() {
 		if q.unhealthy.Has(i) && q.cfg.Rule.Met(votes|waiting) {
 			return // the healthy stores may be enough
 		}
@@ -171,7 +171,7 @@ func (q *Quorum) askMore(now clock.Instant, votes Set) {
 // requestVote requests a vote from store i.
 func (q *Quorum) requestVote(now clock.Instant, i int) {
 	m := &q.members[i]
-	q.askedCount++
+	q.requestedCount++
 	m.vote, m.want = pending, wantAcquire
 	m.givenUp, m.giveUpAt = false, min(now.Add(q.giveUpAfter(i)), q.deadline())
 	m.slow, m.hedgeAt = m.distant, min(now.Add(q.hedgeAfter(i)), m.giveUpAt)
@@ -184,7 +184,7 @@ func (q *Quorum) parallelism(votes Set) int {
 		return len(q.members) // these change or replace existing votes: every store takes part
 	}
 	if q.blocking != 0 && votes == 0 {
-		return 1 // another client held the lock; see nextToAsk
+		return 1 // another client held the lock; see nextToRequest
 	}
 	switch q.order() {
 	case InOrder:
@@ -201,16 +201,16 @@ func (q *Quorum) parallelism(votes Set) int {
 	return len(q.members)
 }
 
-// onAcquireAnswer handles the response to any Acquire, including a Repair, other than a demotion.
-func (q *Quorum) onAcquireAnswer(now clock.Instant, i int, c call, a Answer) {
+// onAcquireResponse handles the response to any Acquire, including a Repair, other than a demotion.
+func (q *Quorum) onAcquireResponse(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
 	q.noteLeftover(i, a)
 	if c.attempt == q.attempt && c.kind != Repair && (a.Outcome == Unknown || q.cfg.Doubles.Has(i)) {
 		q.lateRequest = true
 	}
-	current := c.attempt == q.attempt && (q.phase == PhaseAsking || q.phase == PhaseHeld)
-	if !current && !(q.cfg.Bugs.has(BugVoidCounts) && q.phase == PhaseAsking) {
-		q.onVoidAnswer(now, i, a)
+	current := c.attempt == q.attempt && (q.phase == PhaseAcquiring || q.phase == PhaseHeld)
+	if !current && !(q.cfg.Bugs.has(BugStaleResponseCounts) && q.phase == PhaseAcquiring) {
+		q.onStaleResponse(now, i, a)
 		return
 	}
 	if m.want == wantAcquire {
@@ -218,23 +218,23 @@ func (q *Quorum) onAcquireAnswer(now clock.Instant, i int, c call, a Answer) {
 	}
 	m.outcome = a.Outcome
 	switch {
-	case a.Outcome == Granted && q.phase == PhaseAsking:
+	case a.Outcome == Granted && q.phase == PhaseAcquiring:
 		q.onGrant(i, c, a)
 	case a.Outcome == Granted:
 		q.onLateGrant(now, i, c, a)
 	case a.Outcome == Unknown:
-		m.vote = unclear
+		m.vote = indeterminate
 	default:
-		q.onRefusal(now, i, c, a)
+		q.onRejection(now, i, c, a)
 	}
 }
 
-// onVoidAnswer handles a response to an attempt that has ended (I4). It does not count as a vote,
+// onStaleResponse handles a response to an attempt that has ended (I4). It does not count as a vote,
 // but any state that the request left in the store must be released.
-func (q *Quorum) onVoidAnswer(now clock.Instant, i int, a Answer) {
+func (q *Quorum) onStaleResponse(now clock.Instant, i int, a Response) {
 	m := &q.members[i]
 	m.releaseDue = m.releaseDue && m.mayHold()
-	m.releaseAnswered = m.releaseAnswered || !m.mayHold()
+	m.releaseResponded = m.releaseResponded || !m.mayHold()
 	if a.Outcome == Unknown && m.outcome == NotAsked {
 		m.outcome = Unknown // lets a waiter report that the store is unresponsive
 	}
@@ -246,16 +246,16 @@ func (q *Quorum) onVoidAnswer(now clock.Instant, i int, a Answer) {
 }
 
 // onGrant counts a vote for the current attempt.
-func (q *Quorum) onGrant(i int, c call, a Answer) {
+func (q *Quorum) onGrant(i int, c call, a Response) {
 	m := &q.members[i]
 	m.vote, m.token, m.previous = granted, a.Token, a.Previous
 	if q.needsLeaseToken(c) && a.Token != c.floor {
-		m.vote = refused
+		m.vote = rejected
 	}
 }
 
 // onLateGrant handles a vote that arrives after the lock was acquired.
-func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Answer) {
+func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
 	if a.Token <= q.maxToken || c.kind == Repair && a.Token == c.floor {
 		m.vote, m.token, m.overtaken = granted, a.Token, false // joins the lease; the next extension raises its token
@@ -268,18 +268,18 @@ func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Answer) {
 		return
 	}
 	// A higher token would order this lease after a contender with a lower one, so the vote is released.
-	m.vote = refused
+	m.vote = rejected
 	if !q.cfg.Bugs.has(BugLateGrantKept) && !q.cfg.Nested {
 		m.scheduleRelease(now, q.cfg.ReleaseLimit)
 	}
 }
 
-// onRefusal handles a definite rejection.
-func (q *Quorum) onRefusal(now clock.Instant, i int, c call, a Answer) {
+// onRejection handles a definite rejection.
+func (q *Quorum) onRejection(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
-	m.vote, m.forced, m.oldHolder = refused, a.Forced, q.oldHolder(i, a)
-	if q.phase != PhaseHeld || q.refusedCounter == 0 && a.Token > q.maxToken {
-		q.refusedCounter = max(q.refusedCounter, a.Token)
+	m.vote, m.forced, m.oldHolder = rejected, a.Forced, q.oldHolder(i, a)
+	if q.phase != PhaseHeld || q.rejectedCounter == 0 && a.Token > q.maxToken {
+		q.rejectedCounter = max(q.rejectedCounter, a.Token)
 	}
 	if c.kind == Repair && q.phase == PhaseHeld {
 		q.noteOvertaken(now, m, a)
@@ -305,7 +305,7 @@ func (q *Quorum) needsLeaseToken(c call) bool {
 }
 
 // noteLeftover records whether a completed Acquire of any kind may have left state in the store.
-func (q *Quorum) noteLeftover(i int, a Answer) {
+func (q *Quorum) noteLeftover(i int, a Response) {
 	if q.cfg.Doubles.Has(i) {
 		a.Clean = false // the client library may resend the request, and the duplicate may be granted
 	}
@@ -326,7 +326,7 @@ func (q *Quorum) win(now clock.Instant) {
 	if !q.Promoting() {
 		q.previous = q.previousHolder()
 	}
-	q.phase, q.promotion, q.refusedCounter, q.basis = PhaseHeld, nil, 0, q.position
+	q.phase, q.promotion, q.rejectedCounter, q.confirmedPosition = PhaseHeld, nil, 0, q.position
 	for i := range q.members {
 		m := &q.members[i]
 		if q.cfg.Nested {
@@ -335,14 +335,14 @@ func (q *Quorum) win(now clock.Instant) {
 		}
 		// Stores that this attempt did not reach get a Repair, which consumes no token. The Repair
 		// also replaces an Acquire that is waiting to be sent.
-		missed := m.lastAttempt < q.attempt || q.turnsOnly && m.vote == notAsked
+		missed := m.lastAttempt < q.attempt || q.turnsOnly && m.vote == notRequested
 		optional := q.arbitrated() || q.unhealthy.Has(i) || q.turnsOnly && m.lastAttempt == 0
 		if missed && optional && m.want == wantNothing && !q.probeDue.Has(i) {
-			q.fillDue = true
+			q.backfillDue = true
 			continue
 		}
 		if missed && (!q.skipOptional(i) || m.want == wantAcquire) {
-			m.vote, m.want = notAsked, wantRepair
+			m.vote, m.want = notRequested, wantRepair
 			q.flush(now, i)
 		}
 	}
@@ -368,7 +368,7 @@ func (q *Quorum) fail(now clock.Instant, why Failure) {
 		q.undoPromotion(now, why)
 		return
 	}
-	unheard := q.blocking & q.membersWhere(func(m *member) bool { return m.vote == notAsked || m.vote == pending })
+	unheard := q.blocking & q.membersWhere(func(m *member) bool { return m.vote == notRequested || m.vote == pending })
 	q.phase, q.failure, q.blocking = PhaseFailed, why, 0
 	if why == FailureHeld {
 		q.blocking = q.contended() | unheard
@@ -387,7 +387,7 @@ func (q *Quorum) fail(now clock.Instant, why Failure) {
 
 // Abandon ends the current attempt or leaves the stores' queues.
 func (q *Quorum) Abandon(now clock.Instant) {
-	if q.phase == PhaseAsking || q.phase == PhaseFailed && q.staysQueued() {
+	if q.phase == PhaseAcquiring || q.phase == PhaseFailed && q.staysQueued() {
 		q.fail(now, FailureAbandoned)
 	}
 }
@@ -397,7 +397,7 @@ func (q *Quorum) Abandon(now clock.Instant) {
 // completed a quorum. The same holds for healthy stores in which it is not yet this waiter's turn.
 func (q *Quorum) failureReason() Failure {
 	switch {
-	case q.servesOthers(0):
+	case q.configMismatch(0):
 		return FailureMismatch
 	case q.contended() != 0 && q.cfg.Rule.Met(q.mayGrant()):
 		return FailureHeld
@@ -407,19 +407,19 @@ func (q *Quorum) failureReason() Failure {
 	return FailureNoQuorum
 }
 
-// servesOthers reports whether the stores are configured for a different set. A single mismatched
+// configMismatch reports whether the stores are configured for a different set. A single mismatched
 // store is treated as down, because it may have missed a membership change. If the remaining
 // stores do not form a quorum, or none of them votes, this client's configuration is wrong. open
-// holds stores that have not responded; if it is not empty, servesOthers reports whether a
+// holds stores that have not responded; if it is not empty, configMismatch reports whether a
 // mismatch is still possible.
-func (q *Quorum) servesOthers(open Set) bool {
-	all, others := Full(len(q.members)), q.refusedAs(Mismatch)
+func (q *Quorum) configMismatch(open Set) bool {
+	all, others := Full(len(q.members)), q.rejectedWith(Mismatch)
 	outvoted := others != 0 && !q.cfg.Rule.Met(all&^(others|open))
-	nobodyVotes := others|open != 0 && others|open|q.refusedAs(Quarantined) == all
+	nobodyVotes := others|open != 0 && others|open|q.rejectedWith(Quarantined) == all
 	return outvoted || nobodyVotes
 }
 
-func (q *Quorum) refusedAs(o Outcome) Set {
+func (q *Quorum) rejectedWith(o Outcome) Set {
 	return q.membersWhere(func(m *member) bool { return m.outcome == o })
 }
 
@@ -444,12 +444,12 @@ func (q *Quorum) awaited() Set {
 	return q.membersWhere(func(m *member) bool { return m.vote == pending && !m.givenUp })
 }
 
-func (q *Quorum) contended() Set { return q.refusedAs(Contended) }
+func (q *Quorum) contended() Set { return q.rejectedWith(Contended) }
 
 // mayGrant returns the stores that granted a vote or would if the key were free.
 func (q *Quorum) mayGrant() Set {
 	return q.membersWhere(func(m *member) bool {
-		return m.vote == granted || m.vote == notAsked || m.outcome == Contended || m.outcome == Ready
+		return m.vote == granted || m.vote == notRequested || m.outcome == Contended || m.outcome == Ready
 	})
 }
 

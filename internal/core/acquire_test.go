@@ -31,11 +31,11 @@ func TestSequentialAttemptSendsExpectedRequests(t *testing.T) {
 		for calls := q.Calls(); len(calls) > 0; calls = q.Calls() {
 			for _, c := range calls {
 				got = append(got, describeCall(c))
-				a := core.Answer{Outcome: core.Granted, Token: c.Req.Floor}
+				a := core.Response{Outcome: core.Granted, Token: c.Req.Floor}
 				if c.Req.Verb == core.Acquire && c.Req.Kind == core.New {
-					a = core.Answer{Outcome: responses[c.Store], Token: max(next[c.Store], c.Req.Floor), Clean: true}
+					a = core.Response{Outcome: responses[c.Store], Token: max(next[c.Store], c.Req.Floor), Clean: true}
 				}
-				q.Answer(0, c.Store, c.Seq, a)
+				q.OnResponse(0, c.Store, c.Seq, a)
 			}
 		}
 		if !slices.Equal(got, want) || (q.Phase() == core.PhaseHeld) != held {
@@ -100,7 +100,7 @@ func TestCallsShareTheAttemptDeadline(t *testing.T) {
 		now := clock.Instant(0)
 		deadline := now.Add(leaseTTL)
 		q.Begin(now)
-		for q.Phase() == core.PhaseAsking {
+		for q.Phase() == core.PhaseAcquiring {
 			for _, call := range q.Calls() {
 				if want := min(callLimit, deadline.Sub(now)); call.Req.Limit != want {
 					t.Errorf("call timeout %v: store %d was queried at %v with limit %v, want %v", callLimit, call.Store, time.Duration(now), call.Req.Limit, want)
@@ -125,7 +125,7 @@ func TestValidityIsBoundedByTheDeadline(t *testing.T) {
 		q := core.NewQuorum(c)
 		q.Begin(0)
 		call := q.Calls()[0]
-		q.Answer(responded, 0, call.Seq, core.Answer{Outcome: core.Granted, Token: 1})
+		q.OnResponse(responded, 0, call.Seq, core.Response{Outcome: core.Granted, Token: 1})
 		const valid = leaseTTL - leaseTTL/100 - 2*time.Millisecond
 		switch held := q.Phase() == core.PhaseHeld; {
 		case held != (time.Duration(responded) < valid):
@@ -146,11 +146,11 @@ func TestMismatchIsReportedWithOneStoreDown(t *testing.T) {
 		q.Begin(0)
 		for calls := q.Calls(); len(calls) > 0; calls = q.Calls() {
 			for _, c := range calls {
-				a := core.Answer{Outcome: core.Mismatch, Clean: true}
+				a := core.Response{Outcome: core.Mismatch, Clean: true}
 				if c.Store == dead {
 					a.Outcome = core.Unknown
 				}
-				q.Answer(0, c.Store, c.Seq, a)
+				q.OnResponse(0, c.Store, c.Seq, a)
 			}
 		}
 		if q.Phase() != core.PhaseFailed || q.Failure() != core.FailureMismatch {
@@ -170,21 +170,21 @@ func TestValidityAfterAcquire(t *testing.T) {
 // After a renewal, validity is counted from the time at which its requests were sent.
 func TestValidityAfterRenewal(t *testing.T) {
 	c := config(3, 0)
-	c.Request.TTL, c.Within = time.Second, time.Second
+	c.Request.TTL, c.AttemptTimeout = time.Second, time.Second
 	l := core.NewLease(core.LeaseConfig{Config: c, Wait: -1, RenewEvery: time.Second / 3})
-	answer := func(now clock.Instant) {
+	response := func(now clock.Instant) {
 		for _, call := range l.Calls() {
-			l.Answer(now, call.Store, call.Seq, core.Answer{Outcome: core.Granted, Token: 1})
+			l.OnResponse(now, call.Store, call.Seq, core.Response{Outcome: core.Granted, Token: 1})
 		}
 	}
 	l.Start(0)
 	for range 3 {
-		answer(0)
+		response(0)
 	}
 	sent := l.Next()
 	l.Wake(sent)
 	now := sent.Add(400 * time.Millisecond)
-	answer(now)
+	response(now)
 	if left := l.Until().Sub(now); left != 588*time.Millisecond {
 		t.Errorf("%v left, want 588ms", left)
 	}
@@ -200,13 +200,13 @@ func TestValidityExcludesElapsedTimeAndDrift(t *testing.T) {
 		fixed := time.Duration(rng.Int64N(int64(10 * time.Millisecond)))
 		elapsed := time.Duration(rng.Int64N(int64(ttl)))
 		c := config(1, 0)
-		c.Request.TTL, c.Within, c.CallLimit, c.DriftPPM, c.DriftFixed = ttl, ttl, ttl, ppm, fixed
+		c.Request.TTL, c.AttemptTimeout, c.CallLimit, c.DriftPPM, c.DriftFixed = ttl, ttl, ttl, ppm, fixed
 		q := core.NewQuorum(c)
 		start := clock.Instant(rng.Int64N(1 << 50))
 		q.Begin(start)
 		call := q.Calls()[0]
 		now := start.Add(elapsed)
-		q.Answer(now, 0, call.Seq, core.Answer{Outcome: core.Granted, Token: 1})
+		q.OnResponse(now, 0, call.Seq, core.Response{Outcome: core.Granted, Token: 1})
 		drift := time.Duration((int64(ttl)*ppm+999_999)/1_000_000) + fixed // rounded up
 		want := ttl - elapsed - drift
 		if held := q.Phase() == core.PhaseHeld; held != (want > 0) {
@@ -347,16 +347,16 @@ func (cs *countingStores) runToCompletion(rng *rand.Rand, herd []*core.Quorum) (
 		}
 		cs.messages += len(batch)
 		rng.Shuffle(len(batch), func(i, j int) { batch[i], batch[j] = batch[j], batch[i] })
-		responses := make([]core.Answer, len(batch))
+		responses := make([]core.Response, len(batch))
 		for i, m := range batch {
 			if cs.down.Has(m.Store) {
-				responses[i] = core.Answer{Outcome: core.Undelivered}
+				responses[i] = core.Response{Outcome: core.Undelivered}
 			} else {
 				responses[i] = cs.servers[m.Store].Apply(m.Req, 0)
 			}
 		}
 		for i, m := range batch {
-			m.q.Answer(0, m.Store, m.Seq, responses[i])
+			m.q.OnResponse(0, m.Store, m.Seq, responses[i])
 			if cs.heldAfter == 0 && m.q.Phase() == core.PhaseHeld {
 				cs.heldAfter = trip
 			}

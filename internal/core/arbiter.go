@@ -11,7 +11,7 @@ import (
 // lacks only that vote. All other clients release their votes. At most two clients continue, and
 // the remaining votes can complete a quorum for only one of them.
 //
-// Stores that an attempt did not need are queried shortly afterwards; see [Quorum.fill].
+// Stores that an attempt did not need are queried shortly afterwards; see [Quorum.backfill].
 
 // verdict is the arbiter's decision.
 type verdict uint8
@@ -33,14 +33,14 @@ func (q *Quorum) arbitrated() bool {
 // order returns the order in which to query the stores. If the key was recently contended, the
 // client will probably have to queue, so it starts with only the first store.
 func (q *Quorum) order() Order {
-	if o := q.cfg.Request.Order; o != QuorumAtOnce || !q.wanted || !q.cfg.Queues {
+	if o := q.cfg.Request.Order; o != QuorumAtOnce || !q.recentlyContended || !q.cfg.Queues {
 		return o
 	}
 	return FirstThenRest
 }
 
-// Wanted records that the key was recently contended.
-func (l *Lease) Wanted() { l.q.wanted = true }
+// MarkContended records that the key was recently contended.
+func (l *Lease) MarkContended() { l.q.recentlyContended = true }
 
 // verdict returns the arbiter's decision and its index, which is -1 if there is no arbiter.
 func (q *Quorum) verdict() (verdict, int) {
@@ -49,7 +49,7 @@ func (q *Quorum) verdict() (verdict, int) {
 		switch m := &q.members[i]; {
 		case m.vote == granted:
 			return verdictOurs, i
-		case m.vote != notAsked && m.outcome == Contended && !m.oldHolder:
+		case m.vote != notRequested && m.outcome == Contended && !m.oldHolder:
 			return verdictTheirs, i
 		case m.vote == pending && !m.slow && !m.givenUp:
 			return verdictOpen, i
@@ -62,22 +62,22 @@ func (q *Quorum) verdict() (verdict, int) {
 // belong to an attempt in progress. Such a store does not arbitrate, because a vote left by a
 // crashed client would make every contender lose. The age is estimated on the assumption that
 // clients of a key use the same TTL, so a vote with a longer TTL appears younger than it is.
-func (q *Quorum) oldHolder(i int, a Answer) bool {
+func (q *Quorum) oldHolder(i int, a Response) bool {
 	return a.Outcome == Contended && a.Left > 0 && q.ttl-a.Left > max(10*q.hedgeAfter(i), hedgeNew)
 }
 
-// askArbitrated queries as many stores as a quorum needs. If some have voted for another client,
+// requestArbitrated queries as many stores as a quorum needs. If some have voted for another client,
 // it queries the rest when the arbiter voted for this attempt or only the arbiter's vote is
 // missing. It also does so when there is no arbiter, because every store queried so far is slow,
 // has failed or reported an old holder: no timely response is left that could decide.
-func (q *Quorum) askArbitrated(now clock.Instant, votes, waiting Set) {
+func (q *Quorum) requestArbitrated(now clock.Instant, votes, waiting Set) {
 	rule := q.cfg.Rule
 	said, by := q.verdict()
 	split := q.contended() != 0
-	if split && by >= 0 && said != verdictOurs && !q.second(votes, by) {
+	if split && by >= 0 && said != verdictOurs && !q.coversPreferredQuorum(votes, by) {
 		return // the outstanding responses decide
 	}
-	for i := q.nextToAsk(); i >= 0; i = q.nextToAsk() {
+	for i := q.nextToRequest(); i >= 0; i = q.nextToRequest() {
 		if rule.Met(votes|waiting) && (!split || q.unhealthy.Has(i)) {
 			return
 		}
@@ -100,19 +100,19 @@ func (q *Quorum) overruled(votes Set) bool {
 		return false
 	}
 	rule, due := q.cfg.Rule, q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp })
-	rest := q.membersWhere(func(m *member) bool { return m.vote == notAsked }) &^ q.unhealthy
-	return !q.second(votes|due, by) || !rule.Met(votes|due|rest)
+	rest := q.membersWhere(func(m *member) bool { return m.vote == notRequested }) &^ q.unhealthy
+	return !q.coversPreferredQuorum(votes|due, by) || !rule.Met(votes|due|rest)
 }
 
-// second reports whether votes, together with the arbiter by, cover the quorum that all clients
+// coversPreferredQuorum reports whether votes, together with the arbiter by, cover the quorum that all clients
 // query first. Only one client can have those votes, even if others queried additional stores
 // because some were slow.
-func (q *Quorum) second(votes Set, by int) bool {
+func (q *Quorum) coversPreferredQuorum(votes Set, by int) bool {
 	var first Set
 	for n := range q.members {
 		i := q.identity.Ranking.At(n)
 		m := &q.members[i]
-		if q.unhealthy.Has(i) || m.vote == unclear || m.vote == refused && (m.outcome != Contended || m.oldHolder) {
+		if q.unhealthy.Has(i) || m.vote == indeterminate || m.vote == rejected && (m.outcome != Contended || m.oldHolder) {
 			continue
 		}
 		if first = first.With(i); q.cfg.Rule.Met(first) {
@@ -136,13 +136,13 @@ func (q *Quorum) retryRejected(now clock.Instant, votes Set) bool {
 	}
 	due := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp }) &^ q.unhealthy
 	again := q.membersWhere(func(m *member) bool {
-		return m.vote == refused && m.outcome == Contended && !m.oldHolder && m.retries < maxRetries
+		return m.vote == rejected && m.outcome == Contended && !m.oldHolder && m.retries < maxRetries
 	})
 	if again == 0 || rule.Met(votes|due) || !rule.Met(votes|due|again) {
 		return false
 	}
 	// Give all votes the same token now, to avoid a separate confirmation round.
-	q.maxToken = max(q.maxToken, q.refusedCounter+1)
+	q.maxToken = max(q.maxToken, q.rejectedCounter+1)
 	q.confirm(now, q.membersWhere(func(m *member) bool { return m.vote == granted && m.token < q.maxToken }))
 	for i := range q.members {
 		if again.Has(i) {

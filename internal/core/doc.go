@@ -10,7 +10,7 @@
 //     releases their votes.
 //   - [Lease] manages the lifecycle of one lock. It owns a Quorum and decides when to
 //     attempt, wait, renew and end.
-//   - [Refill] recovers a store that may have lost data.
+//   - [Recovery] recovers a store that may have lost data.
 //   - [SetChange] changes the set of stores while locks are held.
 //   - [Follower] tracks such a change for a client, whose leases then move between the sets.
 //   - [Register] reads or writes a lock value.
@@ -35,9 +35,9 @@
 //
 // A machine is not safe for concurrent use. Its driver runs this loop:
 //
-//  1. Deliver an event, such as Start, Answer, Wake or Release. Each takes the current
+//  1. Deliver an event, such as Start, OnResponse, Wake or Release. Each takes the current
 //     time, which must never decrease.
-//  2. Send the requests that Calls returns, and pass each result to Answer, even if the
+//  2. Send the requests that Calls returns, and pass each result to OnResponse, even if the
 //     result is a timeout.
 //  3. Call Wake at the instant that Next returns.
 //  4. For a Lease, also handle the user-facing events that Notices returns.

@@ -39,7 +39,7 @@ func (l *Lease) Clone() *Lease {
 }
 
 // Clone returns an independent copy that shares only immutable data.
-func (f *Refill) Clone() *Refill {
+func (f *Recovery) Clone() *Recovery {
 	c := *f
 	c.calls = slices.Clone(f.calls)
 	return &c
@@ -50,16 +50,16 @@ func (f *Refill) Clone() *Refill {
 // sequence numbers and diagnostic durations are omitted.
 func (q *Quorum) Append(b []byte, now clock.Instant) []byte {
 	e := encoder{b: b, now: now}
-	e.num(int64(q.attempt), int64(q.phase), int64(q.failure), int64(q.askedCount), q.maxToken, int64(q.ttl))
+	e.num(int64(q.attempt), int64(q.phase), int64(q.failure), int64(q.requestedCount), q.maxToken, int64(q.ttl))
 	e.num(int64(q.round.n), flag(q.round.active), flag(q.round.won), int64(q.round.ttl), int64(q.round.readers), int64(q.failedRounds))
-	e.num(int64(q.mode), flag(q.Promoting()), flag(q.following), int64(q.position), int64(q.basis))
+	e.num(int64(q.mode), flag(q.Promoting()), flag(q.following), int64(q.position), int64(q.confirmedPosition))
 	if c := q.promotion; c != nil {
 		e.num(int64(c.votes), c.token)
 	}
-	e.num(q.entry.ticket, flag(q.turnsOnly), flag(q.wanted), flag(q.fillDue), int64(q.heldVotes), int64(q.heldVotes&q.goneVotes), flag(q.lateRequest), int64(q.blocking))
+	e.num(q.entry.ticket, flag(q.turnsOnly), flag(q.recentlyContended), flag(q.backfillDue), int64(q.heldVotes), int64(q.heldVotes&q.goneVotes), flag(q.lateRequest), int64(q.blocking))
 	e.at(q.start, q.until, q.round.start, q.repeatAt())
 	if q.round.active {
-		e.num(q.refusedCounter)
+		e.num(q.rejectedCounter)
 	}
 	for i := range q.members {
 		e.member(&q.members[i])
@@ -73,8 +73,8 @@ func (q *Quorum) Append(b []byte, now clock.Instant) []byte {
 // Append encodes the state of l like [Quorum.Append].
 func (l *Lease) Append(b []byte, now clock.Instant) []byte {
 	e := encoder{b: l.q.Append(b, now), now: now}
-	e.num(int64(l.stage), int64(l.rng), l.q.refusedCounter, int64(l.reason), int64(l.failedRounds), int64(l.q.scratch.pending()))
-	e.num(flag(l.inRound), flag(l.wonReported), flag(l.warned), flag(l.releasing), flag(l.releaseDelayed), int64(l.watched), flag(l.standing), flag(l.closing))
+	e.num(int64(l.stage), int64(l.rng), l.q.rejectedCounter, int64(l.reason), int64(l.failedRounds), int64(l.q.scratch.pending()))
+	e.num(flag(l.inRound), flag(l.wonReported), flag(l.warned), flag(l.releasing), flag(l.releaseDelayed), int64(l.watched), flag(l.votesMayRemain), flag(l.closing))
 	e.num(int64(l.target), int64(l.bridgeRounds))
 	e.acquireState(l.acquireState)
 	e.at(l.renewAt, l.maxHoldAt, l.heartbeatAt, l.roundAt, l.watchAt, l.minHoldAt)
@@ -84,7 +84,7 @@ func (l *Lease) Append(b []byte, now clock.Instant) []byte {
 			e.num(int64(w.ttl))
 		}
 		for _, c := range r.changes {
-			e.num(int64(c.to), flag(c.answered))
+			e.num(int64(c.to), flag(c.responded))
 		}
 	}
 	return e.b
@@ -101,10 +101,10 @@ func (e *encoder) acquireState(w *acquireState) {
 }
 
 // Append encodes the state of f like [Quorum.Append].
-func (f *Refill) Append(b []byte, now clock.Instant) []byte {
+func (f *Recovery) Append(b []byte, now clock.Instant) []byte {
 	e := encoder{b: b, now: now}
-	e.num(int64(f.stage), int64(f.answered), int64(f.voting), int64(f.read), f.step, flag(f.alone), flag(f.stuck), flag(f.quarantined))
-	e.num(int64(f.raised), int64(f.unused), flag(f.early), int64(f.recheck), f.ceiling, int64(f.scanned), int64(f.over), flag(f.exact))
+	e.num(int64(f.stage), int64(f.responded), int64(f.voting), int64(f.read), f.step, flag(f.withoutQuorum), flag(f.stuck), flag(f.quarantined))
+	e.num(int64(f.raised), int64(f.unused), flag(f.early), int64(f.recheck), f.ceiling, int64(f.scanned), int64(f.elapsed), flag(f.exact))
 	e.at(f.wakeAt, f.endsAt)
 	for _, q := range f.quarantines {
 		e.b = append(append(e.b, q...), 0)
@@ -140,7 +140,7 @@ func (e *encoder) at(instants ...clock.Instant) {
 
 func (e *encoder) member(m *member) {
 	flags := flag(m.busy) | flag(m.busy && m.timedOut)<<1 | flag(m.vote == pending && m.givenUp)<<2 | flag(m.contacted)<<3 | flag(m.clean)<<4 |
-		flag(m.mayArriveLate)<<5 | flag(m.releaseDue)<<7 | flag(m.releaseAnswered)<<8 | flag(m.releaseFailed)<<9 |
+		flag(m.mayArriveLate)<<5 | flag(m.releaseDue)<<7 | flag(m.releaseResponded)<<8 | flag(m.releaseFailed)<<9 |
 		flag(m.takenOver)<<10 | flag(m.forced)<<11 | flag(m.busy && m.uncleanBefore)<<12 | flag(m.slow)<<13 |
 		flag(m.staleVote)<<14 | flag(m.queued)<<15 | flag(m.oldHolder)<<16 | flag(m.overtaken)<<17
 	e.num(flags, int64(m.want), int64(m.vote), m.token, int64(m.failedConfirms), int64(m.retries), int64(m.outcome), int64(m.lastAttempt))
@@ -195,7 +195,7 @@ func (e *encoder) queueState(w *queueState) {
 	}
 	e.num(int64(w.ready), int64(w.woken), w.maxCounter, flag(w.polledOthers), int64(w.roundTrip))
 	e.num(int64(w.failedRounds), w.ticketAhead)
-	e.at(w.loneTurnAt, w.restUntil, w.standBackAt)
+	e.at(w.loneTurnAt, w.nextAttemptAt, w.moveToBackAt)
 	for i := range w.places {
 		e.at(w.places[i].pollAt)
 		e.num(int64(w.places[i].emptyPolls), int64(w.places[i].rank))

@@ -10,10 +10,10 @@ import (
 // Extend starts a round, which concurrently extends all votes to ttl from now and repairs stores
 // without a vote. The lock must be held and still valid, and no round may be active.
 func (q *Quorum) Extend(now clock.Instant, ttl time.Duration) {
-	q.refusedCounter = 0
+	q.rejectedCounter = 0
 	for i := range q.members { // votes from noteOvertaken get a common token as soon as they can be raised
 		if m := &q.members[i]; q.following && m.vote == granted && m.token > q.maxToken && !q.mayGrantLate(now) {
-			q.refusedCounter = max(q.refusedCounter, m.token)
+			q.rejectedCounter = max(q.rejectedCounter, m.token)
 		}
 	}
 	q.round = round{n: q.round.n + 1, active: true, start: now, ttl: ttl}
@@ -42,10 +42,10 @@ func (q *Quorum) ExtendAs(now clock.Instant, attempt uint32, floor int64, ttl ti
 	q.Extend(now, ttl)
 }
 
-// onExtendAnswer handles the response to an Extend that confirms a token or is part of a round.
-func (q *Quorum) onExtendAnswer(now clock.Instant, i int, c call, a Answer) {
+// onExtendResponse handles the response to an Extend that confirms a token or is part of a round.
+func (q *Quorum) onExtendResponse(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
-	if c.attempt != q.attempt || m.vote != granted || q.phase != PhaseAsking && q.phase != PhaseHeld {
+	if c.attempt != q.attempt || m.vote != granted || q.phase != PhaseAcquiring && q.phase != PhaseHeld {
 		return // I4
 	}
 	m.outcome = a.Outcome
@@ -54,7 +54,7 @@ func (q *Quorum) onExtendAnswer(now clock.Instant, i int, c call, a Answer) {
 	}
 	unowned := a.Outcome == NotHeld && q.cfg.Bugs.has(BugWriteBackUnowned)
 	switch {
-	case a.Outcome == Granted && (a.Token == c.floor || q.cfg.Bugs.has(BugAnswerNotCompared)), unowned:
+	case a.Outcome == Granted && (a.Token == c.floor || q.cfg.Bugs.has(BugResponseNotCompared)), unowned:
 		m.token = c.floor
 		m.failedConfirms = 0
 		m.extendedRound = c.round
@@ -62,10 +62,10 @@ func (q *Quorum) onExtendAnswer(now clock.Instant, i int, c call, a Answer) {
 		// Any token other than the floor means that ownership was interrupted: the vote expired
 		// and another owner came and went, or one of our delayed requests was granted again. The
 		// vote is lost, and the store's current vote does not count.
-		m.vote, m.outcome = refused, NotHeld
+		m.vote, m.outcome = rejected, NotHeld
 	case a.Outcome == Unknown, a.Outcome == Undelivered:
-		if m.failedConfirms++; q.phase == PhaseAsking && m.failedConfirms >= 2 {
-			m.vote = unclear
+		if m.failedConfirms++; q.phase == PhaseAcquiring && m.failedConfirms >= 2 {
+			m.vote = indeterminate
 		}
 		if a.Outcome == Unknown && q.phase == PhaseHeld {
 			m.token = c.floor // it may have been raised; a lower floor would then look like a lost vote
@@ -73,7 +73,7 @@ func (q *Quorum) onExtendAnswer(now clock.Instant, i int, c call, a Answer) {
 	case a.Outcome == Mismatch && q.following && q.phase == PhaseHeld && !q.cfg.Bugs.has(BugMismatchDropsVote):
 		// The store has reached another stage, but keeps the vote for the lease to use after it moves.
 	default:
-		m.vote = refused
+		m.vote = rejected
 		// A counter above the token means that the store has since granted the key to another owner.
 		m.takenOver, m.forced = a.Token > c.floor, a.Forced
 	}
@@ -96,12 +96,12 @@ func (q *Quorum) checkRound(now clock.Instant) {
 			done = done.With(i)
 			continue
 		}
-		asked := m.want != wantNothing || m.busy && m.call.verb != Release && m.call.round == n
-		waiting = waiting || asked && !m.timedOut
+		requested := m.want != wantNothing || m.busy && m.call.verb != Release && m.call.round == n
+		waiting = waiting || requested && !m.timedOut
 	}
 	if !q.round.won && (q.cfg.Rule.Met(done) || q.cfg.Bugs.has(BugCatchUpRenews) && q.rulesOutSuccessor(now, done)) {
 		q.round.won = true
-		q.basis = q.position
+		q.confirmedPosition = q.position
 		q.ttl = q.round.ttl
 		q.until = max(q.until, q.roundValidity())
 		q.restoreCallLimit(now)
@@ -140,7 +140,7 @@ func (q *Quorum) roundValidity() clock.Instant {
 // in the round. A vote that the round finds missing is repaired only after the round has succeeded
 // without it, so that deleting all votes ends the lease. verified reports that the round has ruled
 // out a later holder.
-func (q *Quorum) repair(now clock.Instant, verified bool) (asked bool) {
+func (q *Quorum) repair(now clock.Instant, verified bool) (requested bool) {
 	for i := range q.members {
 		m := &q.members[i]
 		if m.vote == granted || m.staleVote || m.releaseDue || m.want != wantNothing || m.busy || m.repairedRound == q.round.n || q.skipRepair(i) {
@@ -151,9 +151,9 @@ func (q *Quorum) repair(now clock.Instant, verified bool) (asked bool) {
 		}
 		m.want, m.repairedRound = wantRepair, q.round.n
 		q.flush(now, i)
-		asked = true
+		requested = true
 	}
-	return asked
+	return requested
 }
 
 // raiseAhead is how far votes are raised above a store's counter, so that concurrent attempts by
@@ -169,13 +169,13 @@ const raiseAhead = 1024
 // interruption. An Extend with the same token proves this, but one that raises the token does not,
 // because a delayed request for a new vote could have restored a lost vote.
 func (q *Quorum) raise(now clock.Instant) (waiting bool) {
-	if q.refusedCounter <= q.maxToken || q.cfg.Nested || q.mayGrantLate(now) {
+	if q.rejectedCounter <= q.maxToken || q.cfg.Nested || q.mayGrantLate(now) {
 		return false
 	}
-	n, token := q.round.n, q.refusedCounter+raiseAhead
+	n, token := q.round.n, q.rejectedCounter+raiseAhead
 	raised := q.membersWhere(func(m *member) bool { return m.vote == granted && m.extendedRound == n && m.token >= token })
 	if q.rulesOutSuccessor(now, raised) {
-		q.maxToken = token // above refusedCounter, so votes are raised only once per round
+		q.maxToken = token // above rejectedCounter, so votes are raised only once per round
 		for i := range q.members {
 			q.members[i].repairedRound, q.members[i].overtaken = 0, false
 		}
@@ -196,7 +196,7 @@ func (q *Quorum) raise(now clock.Instant) (waiting bool) {
 // no holder, a later round repairs it with its counter as the token, after that round has ruled out a
 // later holder. Any holder that the store admits in between gets a higher token, so the store then
 // rejects the repair.
-func (q *Quorum) noteOvertaken(now clock.Instant, m *member, a Answer) {
+func (q *Quorum) noteOvertaken(now clock.Instant, m *member, a Response) {
 	free := a.Outcome == Contended && a.Left == 0 && a.Label == "" && !a.Forced
 	if m.overtaken = free && a.Token > q.maxToken && q.mayGrantLate(now) && q.cfg.Bridge != nil; m.overtaken {
 		m.token, m.repairedRound = a.Token, q.round.n
@@ -217,43 +217,43 @@ func (q *Quorum) mayGrantLate(now clock.Instant) bool {
 	return (q.lateRequest || q.cfg.Composite) && !q.cfg.Bugs.has(BugRaiseTooEarly) && now < q.deadline().Add(q.cfg.Request.MaxTTL+q.cfg.CallLimit)
 }
 
-// fillDelay is the time from the start of an attempt to its fill: the requests to the stores
+// backfillDelay is the time from the start of an attempt to its backfill: the requests to the stores
 // that were not needed for the quorum. A lock that is released sooner costs those stores nothing.
-const fillDelay = 200 * time.Millisecond
+const backfillDelay = 200 * time.Millisecond
 
-func (q *Quorum) fillPending() bool { return q.phase == PhaseHeld && q.fillDue }
+func (q *Quorum) backfillPending() bool { return q.phase == PhaseHeld && q.backfillDue }
 
-// fillAt returns when to call fill.
-func (q *Quorum) fillAt() clock.Instant {
-	if !q.fillPending() || q.fillDeferred {
+// backfillAt returns when to call backfill.
+func (q *Quorum) backfillAt() clock.Instant {
+	if !q.backfillPending() || q.backfillDeferred {
 		return Never
 	}
-	return q.start.Add(fillDelay)
+	return q.start.Add(backfillDelay)
 }
 
-// fill requests the votes that the attempt did not need, if that is due.
-func (q *Quorum) fill(now clock.Instant) {
-	if now < q.fillAt() {
+// backfill requests the votes that the attempt did not need, if that is due.
+func (q *Quorum) backfill(now clock.Instant) {
+	if now < q.backfillAt() {
 		return
 	}
-	q.fillDue = false
+	q.backfillDue = false
 	for i := range q.members {
-		if m := &q.members[i]; m.vote == notAsked && !m.busy && m.want == wantNothing && !q.skipRepair(i) {
+		if m := &q.members[i]; m.vote == notRequested && !m.busy && m.want == wantNothing && !q.skipRepair(i) {
 			m.want = wantRepair
 		}
 	}
 }
 
-// FillDue reports whether it is time to request the votes that the acquisition did not need.
-func (l *Lease) FillDue(now clock.Instant) bool {
-	return l.q.fillPending() && now >= l.q.start.Add(fillDelay)
+// BackfillDue reports whether it is time to request the votes that the acquisition did not need.
+func (l *Lease) BackfillDue(now clock.Instant) bool {
+	return l.q.backfillPending() && now >= l.q.start.Add(backfillDelay)
 }
 
-// DeferFill sets whether those requests must wait. Next ignores a deferred fill, so the driver
+// DeferBackfill sets whether those requests must wait. Next ignores a deferred backfill, so the driver
 // must call Wake after it lifts the deferral.
-func (l *Lease) DeferFill(deferred bool) { l.q.fillDeferred = deferred }
+func (l *Lease) DeferBackfill(deferred bool) { l.q.backfillDeferred = deferred }
 
-// Filling reports whether requests for missing votes are still to be sent or are in flight.
-func (l *Lease) Filling() bool {
-	return l.q.fillPending() || l.q.membersWhere(func(m *member) bool { return m.busy && !m.timedOut && m.call.kind == Repair }) != 0
+// Backfilling reports whether requests for missing votes are still to be sent or are in flight.
+func (l *Lease) Backfilling() bool {
+	return l.q.backfillPending() || l.q.membersWhere(func(m *member) bool { return m.busy && !m.timedOut && m.call.kind == Repair }) != 0
 }

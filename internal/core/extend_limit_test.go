@@ -44,7 +44,7 @@ func downUntil(d time.Duration) storeBehavior {
 
 func newRenewals(ttl time.Duration, stores ...storeBehavior) *renewals {
 	cfg := config(len(stores), 0)
-	cfg.Request.TTL, cfg.Within, cfg.CallLimit, cfg.DriftPPM, cfg.DriftFixed = ttl, ttl, time.Second, 0, 0
+	cfg.Request.TTL, cfg.AttemptTimeout, cfg.CallLimit, cfg.DriftPPM, cfg.DriftFixed = ttl, ttl, time.Second, 0, 0
 	r := &renewals{Lease: core.NewLease(core.LeaseConfig{Config: cfg, RenewEvery: ttl / 3, BackoffMin: time.Microsecond, BackoffMax: time.Microsecond})}
 	r.stores = slices.Repeat([]storeBehavior{takes(0)}, len(stores))
 	r.Start(0)
@@ -70,7 +70,7 @@ func (r *renewals) runUntil(end time.Duration) {
 		case len(r.replies) > 0 && r.replies[0].at <= min(next, at(end)):
 			first := r.replies[0]
 			r.now, r.replies = first.at, r.replies[1:]
-			r.Answer(r.now, first.call.Store, first.call.Seq, core.Answer{Outcome: first.outcome, Token: 7})
+			r.OnResponse(r.now, first.call.Store, first.call.Seq, core.Response{Outcome: first.outcome, Token: 7})
 		case next <= at(end):
 			r.now = max(r.now, next)
 			r.Wake(r.now)

@@ -53,7 +53,7 @@ type Move struct {
 
 // Follow makes the lease follow a membership change. at is the position of its configuration.
 func (l *Lease) Follow(at Position) {
-	l.q.following, l.q.position, l.q.basis, l.target = true, at, at, at
+	l.q.following, l.q.position, l.q.confirmedPosition, l.target = true, at, at, at
 }
 
 // Retarget sets the position of the lease's client. A waiting Acquire on another set fails with
@@ -72,7 +72,7 @@ func (l *Lease) Position() Position { return l.q.position }
 // DependsOnOldSet reports whether the lease is held and would end if the stores stopped serving
 // the old set and no further repair succeeded.
 func (l *Lease) DependsOnOldSet() bool {
-	return l.stage == StageHeld && min(l.q.position, l.q.basis) < PositionJoint
+	return l.stage == StageHeld && min(l.q.position, l.q.confirmedPosition) < PositionJoint
 }
 
 // outdated reports whether an acquisition uses a set that its client has left.
@@ -160,7 +160,7 @@ func (l *Lease) limitTTL() {
 func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 	for i := range q.members {
 		if q.members[i].busy { // as if it had timed out
-			q.endCall(now, i, Answer{Outcome: Unknown})
+			q.endCall(now, i, Response{Outcome: Unknown})
 		}
 		q.members[i].want = wantNothing
 	}
@@ -225,7 +225,7 @@ func (q *Quorum) roundRejected() bool {
 
 // catchingUp reports whether the lease uses the joint set but has its validity from the old one.
 func (q *Quorum) catchingUp() bool {
-	return q.position == PositionJoint && (q.basis < PositionJoint || q.cfg.Bugs.has(BugAlwaysCatchingUp))
+	return q.position == PositionJoint && (q.confirmedPosition < PositionJoint || q.cfg.Bugs.has(BugAlwaysCatchingUp))
 }
 
 // rulesOutSuccessor reports whether uninterrupted votes in s prove that the key has had no later
@@ -251,20 +251,20 @@ func (l *Lease) scheduleBridgeRound(now clock.Instant) {
 	}
 }
 
-// Place is a waiter's place in the stores' queues. The zero Place is at the back.
-type Place struct{ ticket, ticketAhead int64 }
+// QueuePosition is a waiter's place in the stores' queues. The zero QueuePosition is at the back.
+type QueuePosition struct{ ticket, ticketAhead int64 }
 
-// Place returns the place of an Acquire that has not succeeded.
-func (l *Lease) Place() Place {
+// QueuePosition returns the place of an Acquire that has not succeeded.
+func (l *Lease) QueuePosition() QueuePosition {
 	if l.acquireState == nil || l.queue == nil {
-		return Place{}
+		return QueuePosition{}
 	}
-	return Place{l.q.entry.ticket, l.queue.ticketAhead}
+	return QueuePosition{l.q.entry.ticket, l.queue.ticketAhead}
 }
 
-// TakePlace makes a lease that has not started wait at the place of an earlier one, so that a
+// SetQueuePosition makes a lease that has not started wait at the place of an earlier one, so that a
 // waiter keeps its rank when its client moves to another set.
-func (l *Lease) TakePlace(p Place) {
+func (l *Lease) SetQueuePosition(p QueuePosition) {
 	if l.cfg.Queues && p.ticket > 0 {
 		l.ensureQueue()
 		l.q.entry.ticket, l.queue.ticketAhead = p.ticket, p.ticketAhead

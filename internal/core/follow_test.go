@@ -55,7 +55,7 @@ type followState struct {
 
 type followCall struct {
 	core.Call
-	response *core.Answer // nil until the store has executed the request
+	response *core.Response // nil until the store has executed the request
 }
 
 // serveStep is the operator's update of one store.
@@ -127,7 +127,7 @@ func (sc *followScope) start() *followState {
 	return s
 }
 
-func (s *followState) apply(store int, r core.Request) core.Answer {
+func (s *followState) apply(store int, r core.Request) core.Response {
 	s.stores = slices.Clone(s.stores)
 	s.stores[store] = s.stores[store].Clone()
 	return s.stores[store].Apply(r, model.Time(s.now/1000))
@@ -171,16 +171,16 @@ func (s *followState) execute(sc *followScope, call int) {
 	s.calls[call].response = &a
 }
 
-func (s *followState) respond(sc *followScope, call int, a core.Answer) error {
+func (s *followState) respond(sc *followScope, call int, a core.Response) error {
 	c := s.calls[call]
 	s.calls = slices.Delete(slices.Clone(s.calls), call, call+1)
-	return s.drive(sc, func(l *core.Lease, now clock.Instant) { l.Answer(now, c.Store, c.Seq, a) })
+	return s.drive(sc, func(l *core.Lease, now clock.Instant) { l.OnResponse(now, c.Store, c.Seq, a) })
 }
 
 func (s *followState) readStage(sc *followScope) error {
 	members := make([]core.Member, sc.n())
 	for i, store := range s.stores {
-		members[i] = core.Member{Answered: true, Serves: store.Record.Sets()}
+		members[i] = core.Member{Responded: true, Sets: store.Record.Sets()}
 	}
 	s.client.Observe(s.client.Locate(sc.config(core.ChangeNone, sc.bugs), members))
 	return s.drive(sc, func(l *core.Lease, now clock.Instant) { l.Retarget(now, s.client.Position) })
@@ -207,9 +207,9 @@ func (s *followState) operate(sc *followScope) {
 		for _, store := range s.stores {
 			ceiling = max(ceiling, store.Peek(key).Counter+1)
 		}
-		s.apply(step.store, core.Request{Verb: core.Raise, Set: joint, MaxTTL: changeTTL, Raise: core.RaiseOrder{Ceiling: ceiling}})
+		s.apply(step.store, core.Request{Verb: core.Raise, Set: joint, MaxTTL: changeTTL, Raise: core.RaiseRequest{Ceiling: ceiling}})
 	}
-	s.apply(step.store, core.Request{Verb: core.Serve, MaxTTL: changeTTL, Serve: &core.ServeOrder{From: s.stores[step.store].Record.Sets(), To: sets}})
+	s.apply(step.store, core.Request{Verb: core.Serve, MaxTTL: changeTTL, Serve: &core.ServeRequest{From: s.stores[step.store].Record.Sets(), To: sets}})
 }
 
 // contend makes one attempt as a writer of a set, and releases its votes.
@@ -279,7 +279,7 @@ func (s *followState) successors(sc *followScope, try func(name string, event fu
 		if s.left.timeouts > 0 {
 			try("timeout of "+name, func(s *followState) error {
 				s.left.timeouts--
-				return s.respond(sc, i, core.Answer{Outcome: core.Unknown})
+				return s.respond(sc, i, core.Response{Outcome: core.Unknown})
 			})
 		}
 	}
@@ -295,7 +295,7 @@ func (s *followState) hash() uint64 {
 	b := s.lease.Append(make([]byte, 0, 1024), s.now)
 	for _, store := range s.stores {
 		b, _ = store.Record.AppendBinary(b)
-		if name := store.Look(key); name != nil {
+		if name := store.View(key); name != nil {
 			b, _ = name.AppendBinary(b)
 		}
 	}
@@ -408,7 +408,7 @@ func TestMoveDoesNotRenewALeaseWithoutRenewal(t *testing.T) {
 	l.Follow(core.PositionOld)
 	l.Start(0)
 	c := l.Calls()[0]
-	l.Answer(0, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+	l.OnResponse(0, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 7})
 	until, now := l.Until(), clock.Instant(time.Second)
 	l.Retarget(now, core.PositionNew)
 	for to, due := l.NextMove(); due; to, due = l.NextMove() {
@@ -429,7 +429,7 @@ func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
 	l.Start(0)
 	for range 2 { // the second vote wins, and the lease then requests the third
 		c := l.Calls()[0]
-		l.Answer(0, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+		l.OnResponse(0, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 7})
 	}
 	l.Retarget(0, core.PositionNew)
 	to, due := l.NextMove()

@@ -99,7 +99,7 @@ func firstDifference(want, got string) string {
 // runner executes the commands of a script; see [TestGolden]:
 //
 //	lease [stores=3] [ttl=10s] [order=first|all] [renew=3s] ...   a new lease
-//	refill [stores=3]                                             a recovery of the quarantined store a
+//	recovery [stores=3]                                             a recovery of the quarantined store a
 //	start, park, admit, notify, release, close, extend 30s, promote, demote, cancel [closed|promotion]
 //	resume 3 7, detach                                            attempt 3 with token 7
 //	pass 500ms                                                    advances time and wakes the machine when it is due
@@ -109,12 +109,12 @@ func firstDifference(want, got string) string {
 //	a step 5 [in=q1] [over|overdue=1m|left=30s]                   likewise, for a read step request
 //	state                                                         prints the state of the lease
 type runner struct {
-	lease  *core.Lease
-	refill *core.Refill
-	now    clock.Instant
-	seq    map[int]uint32 // sequence number of the call in flight, by store
-	out    strings.Builder
-	serial uint32
+	lease    *core.Lease
+	recovery *core.Recovery
+	now      clock.Instant
+	seq      map[int]uint32 // sequence number of the call in flight, by store
+	out      strings.Builder
+	serial   uint32
 }
 
 func (sr *runner) output() string {
@@ -127,15 +127,15 @@ func (sr *runner) printf(format string, args ...any) { fmt.Fprintf(&sr.out, form
 func (sr *runner) command(words []string) error {
 	verb, rest := words[0], words[1:]
 	if len(verb) == 1 {
-		return sr.answer(int(verb[0]-'a'), rest)
+		return sr.respond(int(verb[0]-'a'), rest)
 	}
 	l := sr.lease
 	switch verb {
 	case "lease", "refill":
 		return sr.begin(verb, rest)
 	case "start":
-		if sr.refill != nil {
-			sr.refill.Start(sr.now)
+		if sr.recovery != nil {
+			sr.recovery.Start(sr.now)
 		} else {
 			l.Start(sr.now)
 		}
@@ -234,7 +234,7 @@ func (sr *runner) begin(what string, words []string) error {
 			return err
 		}
 	}
-	c.Rule, c.Within = core.Majority(n), c.Request.TTL
+	c.Rule, c.AttemptTimeout = core.Majority(n), c.Request.TTL
 	c.Ranking = inOrder(n)
 	if c.CallLimit == 0 {
 		c.CallLimit = min(c.Request.TTL/time.Duration(n+1), time.Second)
@@ -242,20 +242,20 @@ func (sr *runner) begin(what string, words []string) error {
 	if what == "lease" {
 		sr.lease = core.NewLease(c)
 	} else {
-		sr.refill = core.NewRefill(core.RefillConfig{Rule: c.Rule, Store: 0, Request: c.Request, CallLimit: c.CallLimit, Unused: true})
+		sr.recovery = core.NewRecovery(core.RecoveryConfig{Rule: c.Rule, Store: 0, Request: c.Request, CallLimit: c.CallLimit, Unused: true})
 	}
 	return nil
 }
 
-// machine returns the Lease or Refill under test.
+// machine returns the Lease or Recovery under test.
 func (sr *runner) machine() interface {
 	Calls() []core.Call
-	Answer(clock.Instant, int, uint32, core.Answer)
+	OnResponse(clock.Instant, int, uint32, core.Response)
 	Wake(clock.Instant)
 	Next() clock.Instant
 } {
-	if sr.refill != nil {
-		return sr.refill
+	if sr.recovery != nil {
+		return sr.recovery
 	}
 	return sr.lease
 }
@@ -273,13 +273,13 @@ func (sr *runner) pass(until clock.Instant) {
 	sr.now = until
 }
 
-func (sr *runner) answer(store int, words []string) error {
+func (sr *runner) respond(store int, words []string) error {
 	seq, ok := sr.seq[store]
 	if !ok {
 		return fmt.Errorf("no call to this store is in flight")
 	}
 	delete(sr.seq, store)
-	a := core.Answer{}
+	a := core.Response{}
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
 		n, err := strconv.ParseInt(word, 10, 64)
@@ -316,7 +316,7 @@ func (sr *runner) answer(store int, words []string) error {
 			a.Outcome = o
 		}
 	}
-	sr.machine().Answer(sr.now, store, seq, a)
+	sr.machine().OnResponse(sr.now, store, seq, a)
 	sr.drain("")
 	return nil
 }
@@ -331,7 +331,7 @@ func (sr *runner) drain(at string) {
 		sr.printf("%s-> %c: %s", at, 'a'+c.Store, describe(&c.Req))
 	}
 	if sr.lease == nil {
-		sr.printf("%s%s", at, refillStages[sr.refill.Stage()])
+		sr.printf("%s%s", at, recoveryStages[sr.recovery.Stage()])
 		return
 	}
 	for _, n := range sr.lease.Notices() {
@@ -339,7 +339,7 @@ func (sr *runner) drain(at string) {
 	}
 }
 
-var refillStages = [...]string{"checking", "resting", "reading", "raising", "rechecking", "done"}
+var recoveryStages = [...]string{"checking", "resting", "reading", "raising", "rechecking", "done"}
 
 func describe(r *core.Request) string {
 	text := fmt.Sprintf("%v attempt %d", r.Verb, r.Owner.Attempt)

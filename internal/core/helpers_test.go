@@ -18,7 +18,7 @@ func at(d time.Duration) clock.Instant { return clock.Instant(d) }
 // config returns the configuration of a client that needs a majority of n stores.
 func config(n int, bugs core.Bugs) core.Config {
 	c := core.Config{
-		Rule: core.Majority(n), Within: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * time.Second, DriftPPM: 10_000, DriftFixed: 2 * time.Millisecond,
+		Rule: core.Majority(n), AttemptTimeout: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * time.Second, DriftPPM: 10_000, DriftFixed: 2 * time.Millisecond,
 		Request: core.Request{Key: key, TTL: leaseTTL, MaxTTL: time.Minute, Set: 1, Owner: core.Owner{ID: core.ID{1}}}, Bugs: bugs,
 	}
 	c.Ranking = inOrder(n)
@@ -42,7 +42,7 @@ func acquiredLease(t *testing.T, bugs core.Bugs, start, end clock.Instant) *core
 	l.Start(start)
 	for range 2 {
 		for _, c := range l.Calls() {
-			l.Answer(end, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+			l.OnResponse(end, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 7})
 		}
 	}
 	if l.Stage() != core.StageHeld {

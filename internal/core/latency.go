@@ -20,10 +20,10 @@ type Latency struct {
 	Failed Set
 	// Distant stores respond much more slowly than the others, regardless of load. They are
 	// queried only if the others cannot form a quorum.
-	Distant  Set
-	ProbeDue Set // unhealthy or distant stores that are due for a background probe
-	Idle     Set // stores without a call in flight
-	Answered Set // stores that have responded before; a first response may be slow
+	Distant   Set
+	ProbeDue  Set // unhealthy or distant stores that are due for a background probe
+	Idle      Set // stores without a call in flight
+	Responded Set // stores that have responded before; a first response may be slow
 }
 
 const (
@@ -54,7 +54,7 @@ type Health struct {
 type storeHealth struct {
 	latency, deviation time.Duration
 	distance           time.Duration // recent minimum latency, which load does not affect
-	answers            int           // number of definite responses, capped at distantAfter
+	responses          int           // number of definite responses, capped at distantAfter
 	failed             bool          // the last call had no definite outcome
 	outstanding        int           // calls in flight
 	silentSince        clock.Instant
@@ -62,8 +62,8 @@ type storeHealth struct {
 	probeAt            clock.Instant // time of the next probe
 }
 
-// Sent records that a call to store i is sent.
-func (h *Health) Sent(now clock.Instant, i int) {
+// RecordSent records that a call to store i is sent.
+func (h *Health) RecordSent(now clock.Instant, i int) {
 	s := &h.stores[i]
 	if s.outstanding == 0 {
 		s.silentSince = now
@@ -74,9 +74,9 @@ func (h *Health) Sent(now clock.Instant, i int) {
 	s.outstanding++
 }
 
-// Ended records that a call to store i completed after took. clear indicates that its outcome was
+// RecordResult records that a call to store i completed after took. clear indicates that its outcome was
 // definite.
-func (h *Health) Ended(now clock.Instant, i int, took time.Duration, clear bool) {
+func (h *Health) RecordResult(now clock.Instant, i int, took time.Duration, clear bool) {
 	s := &h.stores[i]
 	s.outstanding--
 	s.silentSince = now
@@ -86,14 +86,14 @@ func (h *Health) Ended(now clock.Instant, i int, took time.Duration, clear bool)
 		s.probePause = min(max(2*s.probePause, probeMin), probeMax)
 		s.probeAt = now.Add(s.probePause)
 		return
-	case s.answers > 0:
+	case s.responses > 0:
 		s.distance = min(took, s.distance*5/4+distanceStep)
 		s.deviation += ((s.latency - took).Abs() - s.deviation) / 4
 		s.latency += (took - s.latency) / 8
 	default:
 		s.latency, s.deviation, s.distance = took, took/2, took
 	}
-	s.answers = min(s.answers+1, distantAfter)
+	s.responses = min(s.responses+1, distantAfter)
 	s.probePause, s.probeAt = 0, now
 }
 
@@ -105,9 +105,9 @@ func (h *Health) Latency(now clock.Instant, n int) Latency {
 	for i := range n {
 		s := &h.stores[i]
 		p.HedgeAfter[i] = hedgeNew
-		if s.answers > 0 {
+		if s.responses > 0 {
 			p.HedgeAfter[i] = max(s.latency+4*s.deviation, hedgeMin)
-			p.Answered = p.Answered.With(i)
+			p.Responded = p.Responded.With(i)
 		}
 		if s.outstanding == 0 {
 			p.Idle = p.Idle.With(i)
@@ -115,7 +115,7 @@ func (h *Health) Latency(now clock.Instant, n int) Latency {
 		// If one call hangs, other calls to that store will too. Do not wait for the first to time out.
 		hangs := s.outstanding > 0 && now.Sub(s.silentSince) >= p.HedgeAfter[i]
 		if !s.failed && !hangs {
-			if s.answers == distantAfter && s.distance > 2*usual+distantBy {
+			if s.responses == distantAfter && s.distance > 2*usual+distantBy {
 				p.Distant = p.Distant.With(i)
 				if s.outstanding == 0 && now.Sub(s.silentSince) >= probeMax {
 					p.ProbeDue = p.ProbeDue.With(i)
@@ -143,7 +143,7 @@ func (h *Health) usualDistance(n int) time.Duration {
 	var all [MaxMembers]time.Duration
 	known := all[:0]
 	for _, s := range h.stores[:n] {
-		if s.answers > 0 && !s.failed {
+		if s.responses > 0 && !s.failed {
 			known = append(known, s.distance)
 		}
 	}
@@ -154,23 +154,23 @@ func (h *Health) usualDistance(n int) time.Duration {
 	return known[(len(known)-1)/2]
 }
 
-// Learn sets the latency estimates for subsequent requests.
-func (q *Quorum) Learn(p Latency) {
+// SetLatency sets the latency estimates for subsequent requests.
+func (q *Quorum) SetLatency(p Latency) {
 	q.unhealthy, q.probeDue = p.Unhealthy, p.ProbeDue
 	for i := range q.members {
 		m := &q.members[i]
-		m.hedgeDelay, m.known, m.failing, m.distant = p.HedgeAfter[i], p.Answered.Has(i), p.Failed.Has(i), p.Distant.Has(i)
+		m.hedgeDelay, m.known, m.failing, m.distant = p.HedgeAfter[i], p.Responded.Has(i), p.Failed.Has(i), p.Distant.Has(i)
 		m.idle = p.Idle.Has(i)
 	}
 }
 
-// Learn sets the latency estimates for subsequent requests.
-func (l *Lease) Learn(p Latency) { l.q.Learn(p) }
+// SetLatency sets the latency estimates for subsequent requests.
+func (l *Lease) SetLatency(p Latency) { l.q.SetLatency(p) }
 
-// askNextAfter returns how long to wait for store i before also querying the next store. The delay
+// requestNextAfter returns how long to wait for store i before also querying the next store. The delay
 // is capped at the other stores' typical latency; otherwise a slow store would delay every key
 // that ranks it first. If a quorum requires slow stores, their latency is the typical one.
-func (q *Quorum) askNextAfter(i int) time.Duration {
+func (q *Quorum) requestNextAfter(i int) time.Duration {
 	own := q.hedgeAfter(i)
 	if len(q.members) == 1 {
 		return own
@@ -217,15 +217,15 @@ func (q *Quorum) skipRepair(i int) bool {
 	return q.skipOptional(i) && !q.members[i].idle && q.cfg.Rule.Met(q.Votes()&^q.unhealthy)
 }
 
-// nextToAsk returns the next store to query, or -1 if there is none. It follows the ranking that
+// nextToRequest returns the next store to query, or -1 if there is none. It follows the ranking that
 // all clients share, with these exceptions. Stores that reported a holder in the last attempt come
 // first. This avoids taking other votes in vain, which the holder may need and whose release would
 // wake every waiter. Distant stores come after the others, and unhealthy stores last.
-func (q *Quorum) nextToAsk() int {
+func (q *Quorum) nextToRequest() int {
 	next, best := -1, 0
 	for n := range q.members {
 		i := q.identity.Ranking.At(n)
-		if q.members[i].vote != notAsked || q.waitsForOldQuorum(i) {
+		if q.members[i].vote != notRequested || q.waitsForOldQuorum(i) {
 			continue
 		}
 		rank := 3

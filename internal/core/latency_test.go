@@ -12,7 +12,7 @@ import (
 
 func TestHealth(t *testing.T) {
 	var h core.Health
-	h.Sent(0, 1)
+	h.RecordSent(0, 1)
 	for _, row := range []struct {
 		after     time.Duration
 		unhealthy core.Set
@@ -21,19 +21,19 @@ func TestHealth(t *testing.T) {
 			t.Errorf("%v after the first call was sent, Latency = %+v", row.after, p)
 		}
 	}
-	h.Ended(0, 1, ms/10, true)
+	h.RecordResult(0, 1, ms/10, true)
 	for range 50 {
-		h.Sent(0, 0)
-		h.Ended(0, 0, 10*ms, true)
-		h.Sent(0, 1)
-		h.Ended(0, 1, ms/10, true)
+		h.RecordSent(0, 0)
+		h.RecordResult(0, 0, 10*ms, true)
+		h.RecordSent(0, 1)
+		h.RecordResult(0, 1, ms/10, true)
 	}
 	p := h.Latency(0, 3)
 	if got := p.HedgeAfter; got[0] < 10*ms || got[0] > 25*ms || got[1] != 20*ms || got[2] != 200*ms {
 		t.Errorf("hedge delays %v; want slightly above 10ms, the minimum of 20ms, and the default for a store that never responded", got[:3])
 	}
 	// A hanging store is detected before its call times out.
-	h.Sent(at(time.Second), 1)
+	h.RecordSent(at(time.Second), 1)
 	for _, row := range []struct {
 		after     time.Duration
 		unhealthy core.Set
@@ -45,8 +45,8 @@ func TestHealth(t *testing.T) {
 	// A failing store is unhealthy, and is probed with exponential backoff.
 	now := time.Duration(0)
 	for _, pause := range []time.Duration{100 * ms, 200 * ms, 400 * ms} {
-		h.Sent(at(now), 0)
-		h.Ended(at(now), 0, time.Second, false)
+		h.RecordSent(at(now), 0)
+		h.RecordResult(at(now), 0, time.Second, false)
 		before, then := h.Latency(at(now+pause-1), 3), h.Latency(at(now+pause), 3)
 		if !before.Unhealthy.Has(0) || before.ProbeDue.Has(0) || !then.Unhealthy.Has(0) || !then.ProbeDue.Has(0) {
 			t.Errorf("backoff of %v: got %+v just before it ends and %+v afterwards", pause, before, then)
@@ -56,11 +56,11 @@ func TestHealth(t *testing.T) {
 	if p := h.Latency(at(now), 3); !p.ProbeDue.Has(0) {
 		t.Error("a probe that was never sent is no longer due")
 	}
-	h.Sent(at(now), 0)
+	h.RecordSent(at(now), 0)
 	if p := h.Latency(at(now), 3); p.ProbeDue.Has(0) {
 		t.Error("a probe is still due after it was sent")
 	}
-	h.Ended(at(now), 0, 10*ms, true)
+	h.RecordResult(at(now), 0, 10*ms, true)
 	if p := h.Latency(at(now), 3); p.Unhealthy.Has(0) {
 		t.Error("a store that responded is still unhealthy")
 	}
@@ -84,8 +84,8 @@ func TestDistantStores(t *testing.T) {
 		var h core.Health
 		for i, took := range row.latency {
 			for range 4 {
-				h.Sent(0, i)
-				h.Ended(0, i, took*ms, true)
+				h.RecordSent(0, i)
+				h.RecordResult(0, i, took*ms, true)
 			}
 		}
 		p, later := h.Latency(0, len(row.latency)), h.Latency(at(10*time.Second), len(row.latency))
@@ -105,8 +105,8 @@ func TestNoStoreIsMarkedFailedWhenAllFail(t *testing.T) {
 	for n, want := range map[int]core.Set{1: 0, 2: 0b01, 3: 0b011} {
 		var h core.Health
 		fail := func(i int) {
-			h.Sent(0, i)
-			h.Ended(0, i, time.Second, false)
+			h.RecordSent(0, i)
+			h.RecordResult(0, i, time.Second, false)
 		}
 		for i := range max(n-1, 1) {
 			fail(i)
@@ -126,7 +126,7 @@ func beginAttempt(n int, order core.Order, p core.Latency) *core.Quorum {
 	c := config(n, 0)
 	c.Request.Order = order
 	q := core.NewQuorum(c)
-	q.Learn(p)
+	q.SetLatency(p)
 	q.Begin(0)
 	return q
 }
@@ -137,7 +137,7 @@ func sent(q *core.Quorum, now clock.Instant, responding core.Set) (log []string)
 		for _, c := range calls {
 			log = append(log, fmt.Sprintf("%d %v %v", c.Store, c.Req.Verb, c.Req.Kind))
 			if responding.Has(c.Store) {
-				q.Answer(now, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: max(c.Req.Floor, 1)})
+				q.OnResponse(now, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: max(c.Req.Floor, 1)})
 			}
 		}
 	}
@@ -164,9 +164,9 @@ func TestSlowStoreDoesNotDelayTheNextRequest(t *testing.T) {
 		t.Fatalf("calls after the hedge delay: %+v", second)
 	}
 	// Its late response still counts, and completes the quorum.
-	q.Answer(at(31*ms), 1, second[0].Seq, core.Answer{Outcome: core.Granted, Token: 1})
+	q.OnResponse(at(31*ms), 1, second[0].Seq, core.Response{Outcome: core.Granted, Token: 1})
 	third := q.Calls()
-	q.Answer(at(32*ms), 0, first[0].Seq, core.Answer{Outcome: core.Granted, Token: 1})
+	q.OnResponse(at(32*ms), 0, first[0].Seq, core.Response{Outcome: core.Granted, Token: 1})
 	if q.Phase() != core.PhaseHeld || len(third) != 1 || third[0].Store != 2 {
 		t.Errorf("phase %v after two grants; calls in between: %+v", q.Phase(), third)
 	}
@@ -203,7 +203,7 @@ func TestSlowStoresGetTheFullTimeout(t *testing.T) {
 	p.HedgeAfter = [core.MaxMembers]time.Duration{20 * ms, 20 * ms, 20 * ms}
 	q := beginAttempt(3, core.InOrder, p)
 	now := clock.Instant(0)
-	for q.Phase() == core.PhaseAsking {
+	for q.Phase() == core.PhaseAcquiring {
 		q.Calls()
 		now = q.Next()
 		q.Wake(now)
@@ -286,7 +286,7 @@ func TestFailedStoresGetAShortTimeout(t *testing.T) {
 		p.HedgeAfter = [core.MaxMembers]time.Duration{row.hedgeAfter, row.hedgeAfter, row.hedgeAfter}
 		q := beginAttempt(3, core.AllAtOnce, p)
 		now := clock.Instant(0)
-		for q.Phase() == core.PhaseAsking {
+		for q.Phase() == core.PhaseAcquiring {
 			sent(q, now, 0b001)
 			now = q.Next()
 			q.Wake(now)
@@ -302,16 +302,16 @@ func TestReleasedLeaseDoesNotAwaitLateResponses(t *testing.T) {
 	q := beginAttempt(3, core.AllAtOnce, core.Latency{HedgeAfter: [core.MaxMembers]time.Duration{20 * ms, 20 * ms, 20 * ms}})
 	calls := q.Calls()
 	for _, c := range calls[:2] {
-		q.Answer(at(ms), c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+		q.OnResponse(at(ms), c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 7})
 	}
 	if q.Phase() != core.PhaseHeld || q.Next() > at(time.Hour) {
 		t.Fatalf("phase %v, next %v; want held, and the end of the call in flight", q.Phase(), q.Next())
 	}
 	q.Release(at(2 * ms))
-	q.Answer(at(3*ms), calls[2].Store, calls[2].Seq, core.Answer{Outcome: core.Granted, Token: 7})
+	q.OnResponse(at(3*ms), calls[2].Store, calls[2].Seq, core.Response{Outcome: core.Granted, Token: 7})
 	for releases := q.Calls(); len(releases) > 0; releases = q.Calls() {
 		for _, c := range releases {
-			q.Answer(at(4*ms), c.Store, c.Seq, core.Answer{Outcome: core.Granted})
+			q.OnResponse(at(4*ms), c.Store, c.Seq, core.Response{Outcome: core.Granted})
 		}
 	}
 	if next := q.Next(); next != core.Never {

@@ -9,19 +9,19 @@ import (
 // LeaseConfig is the configuration of a Lease. It is immutable.
 type LeaseConfig struct {
 	Config
-	Once         bool          // make a single attempt
-	FailOnOutage bool          // fail instead of waiting when too few stores respond
-	Wait         time.Duration // how long to retry; negative means indefinitely
-	RenewEvery   time.Duration // 0 disables renewal
-	RenewGrain   time.Duration // renewal times are rounded down to a multiple of this, so that leases share round trips; 0 disables it
-	BackoffMin   time.Duration
-	BackoffMax   time.Duration
-	Watch        bool          // some store can notify waiters
-	Expiring     time.Duration // warn this long before the lease expires; 0 disables the warning
-	MaxHold      time.Duration // 0 means unlimited
-	MinHold      time.Duration // delay a release until the lock has been held this long; at most the TTL
-	TTLLimit     time.Duration // the longest TTL that the set allows; needed only for Move
-	Seed         uint64        // seeds the backoff jitter
+	Once             bool          // make a single attempt
+	FailOnOutage     bool          // fail instead of waiting when too few stores respond
+	Wait             time.Duration // how long to retry; negative means indefinitely
+	RenewEvery       time.Duration // 0 disables renewal
+	RenewGranularity time.Duration // renewal times are rounded down to a multiple of this, so that leases share round trips; 0 disables it
+	BackoffMin       time.Duration
+	BackoffMax       time.Duration
+	Watch            bool          // some store can notify waiters
+	Expiring         time.Duration // warn this long before the lease expires; 0 disables the warning
+	MaxHold          time.Duration // 0 means unlimited
+	MinHold          time.Duration // delay a release until the lock has been held this long; at most the TTL
+	TTLLimit         time.Duration // the longest TTL that the set allows; needed only for Move
+	Seed             uint64        // seeds the backoff jitter
 }
 
 // Stage is the state of a Lease.
@@ -30,7 +30,7 @@ type Stage uint8
 // The stages.
 const (
 	StageWaiting     Stage = iota // between attempts
-	StageAsking                   // an attempt is in progress
+	StageAcquiring                // an attempt is in progress
 	StageHeld                     // the lock is held
 	StageRollingBack              // the Acquire failed and is briefly waiting for its rollback
 	StageFailed                   // the Acquire failed
@@ -73,7 +73,7 @@ type Lease struct {
 	deferred       bool     // the driver holds back renewals, see DeferRenewal
 	releasing      bool     // a release is in progress, and NoticeReleased has not been sent
 	releaseDelayed bool     // the release waits for minHoldAt
-	standing       bool     // lost before expiry and not released, so its votes may still block other clients
+	votesMayRemain bool     // lost before expiry and not released, so its votes may still block other clients
 	closing        bool     // the Locker is closing
 }
 
@@ -103,7 +103,7 @@ func (l *Lease) Until() clock.Instant {
 
 // ExcludesOthers reports whether the lease's votes still keep other clients from acquiring the lock.
 func (l *Lease) ExcludesOthers(now clock.Instant) bool {
-	return (l.stage == StageHeld || l.standing && l.reason != LostForced) && now < l.q.Until()
+	return (l.stage == StageHeld || l.votesMayRemain && l.reason != LostForced) && now < l.q.Until()
 }
 
 // warnAt returns when NoticeExpiring is due. It ignores the heartbeat deadline.
@@ -117,7 +117,7 @@ func (l *Lease) warnAt() clock.Instant {
 // Done reports whether the lease will produce no further calls or notices on its own.
 func (l *Lease) Done() bool {
 	_, _, quiet := l.q.ReleaseState()
-	return quiet && !l.standing && !l.releasing && !l.releaseDelayed && (l.stage == StageFailed || l.stage == StageLost || l.stage == StageReleased)
+	return quiet && !l.votesMayRemain && !l.releasing && !l.releaseDelayed && (l.stage == StageFailed || l.stage == StageLost || l.stage == StageReleased)
 }
 
 // Next returns when Wake is due, or Never.
@@ -139,7 +139,7 @@ func (l *Lease) NextUrgent() clock.Instant {
 		if l.inQueue() {
 			at = min(at, l.queue.next())
 		}
-	case StageAsking:
+	case StageAcquiring:
 		at = min(at, l.waitUntil, l.reportAt)
 	case StageRollingBack:
 		at = min(at, l.rollBackUntil)
@@ -149,7 +149,7 @@ func (l *Lease) NextUrgent() clock.Instant {
 	if l.releaseDelayed {
 		at = min(at, l.minHoldAt)
 	}
-	if l.standing {
+	if l.votesMayRemain {
 		at = min(at, l.q.Until())
 	}
 	return at
@@ -166,18 +166,18 @@ func (l *Lease) Start(now clock.Instant) {
 }
 
 func (l *Lease) startAttempt(now clock.Instant) {
-	l.stage = StageAsking
+	l.stage = StageAcquiring
 	l.refreshEntry(now)
 	l.q.Begin(now)
 }
 
-// Answer handles the result of a call.
-func (l *Lease) Answer(now clock.Instant, store int, seq uint32, a Answer) {
+// OnResponse handles the result of a call.
+func (l *Lease) OnResponse(now clock.Instant, store int, seq uint32, a Response) {
 	l.expire(now) // first, so that a late response cannot revive a lost lease (I5)
 	c, flying := l.q.callInFlight(store, seq)
-	l.q.Answer(now, store, seq, a)
+	l.q.OnResponse(now, store, seq, a)
 	if flying {
-		l.onQueueAnswer(now, store, c, a)
+		l.onQueueResponse(now, store, c, a)
 	}
 	l.settle(now)
 }
@@ -195,7 +195,7 @@ func (l *Lease) Wake(now clock.Instant) {
 // Cancel stops a waiting Acquire. A lock that is already held stays held.
 func (l *Lease) Cancel(now clock.Instant, why End) {
 	l.expire(now)
-	if l.stage == StageWaiting || l.stage == StageAsking {
+	if l.stage == StageWaiting || l.stage == StageAcquiring {
 		l.finish(now, why)
 	} else if l.stage == StageResuming {
 		l.notResumed(why, FailureNone)
@@ -206,7 +206,7 @@ func (l *Lease) Cancel(now clock.Instant, why End) {
 // settle advances the lease until nothing more is due.
 func (l *Lease) settle(now clock.Instant) {
 	switch l.stage {
-	case StageAsking:
+	case StageAcquiring:
 		l.settleAttempt(now)
 	case StageWaiting:
 		l.settleWait(now)
@@ -223,14 +223,14 @@ func (l *Lease) settle(now clock.Instant) {
 		}
 	}
 	l.sendDelayedRelease(now)
-	l.standing = l.standing && now < l.q.Until()
+	l.votesMayRemain = l.votesMayRemain && now < l.q.Until()
 	if l.closing {
 		l.q.shortenReleaseDeadline(now)
 	}
 	if l.releasing {
-		if answered, decided, _ := l.q.ReleaseState(); decided {
+		if responded, decided, _ := l.q.ReleaseState(); decided {
 			l.releasing = false
-			l.emit(Notice{Kind: NoticeReleased, OK: l.cfg.Rule.Met(answered)})
+			l.emit(Notice{Kind: NoticeReleased, OK: l.cfg.Rule.Met(responded)})
 		}
 	}
 }
@@ -258,7 +258,7 @@ func (l *Lease) settleAttempt(now clock.Instant) {
 		}
 		l.emit(Notice{Kind: NoticeAttempt, Failure: l.lastFailure})
 		l.settleWait(now)
-	case PhaseAsking:
+	case PhaseAcquiring:
 		if now >= l.waitUntil {
 			l.finish(now, EndWaitLimit)
 		} else {
@@ -270,7 +270,7 @@ func (l *Lease) settleAttempt(now clock.Instant) {
 // finish ends a failed Acquire while its rollback continues. The failure is reported when the
 // rollback finishes or after rollBackGrace.
 func (l *Lease) finish(now clock.Instant, why End) {
-	if l.q.Phase() == PhaseAsking && l.lastFailure == FailureNone {
+	if l.q.Phase() == PhaseAcquiring && l.lastFailure == FailureNone {
 		l.lastFailure = l.q.cancelReason()
 		if why == EndCancelled && l.lastFailure == FailureNoQuorum && !l.q.outage() {
 			l.lastFailure = FailureNone

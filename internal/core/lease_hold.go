@@ -119,7 +119,7 @@ func (l *Lease) checkExtension(now clock.Instant) {
 	if won && !l.wonReported {
 		l.wonReported, l.warned, l.failedRounds = true, false, 0
 		l.renewAt = l.nextRenewal(l.roundAt)
-		l.answerExtensions(true)
+		l.completeExtensions(true)
 		l.emit(Notice{Kind: NoticeRenewed})
 	}
 	if active {
@@ -141,12 +141,12 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		if every > 0 {
 			l.renewAt = now.Add(min(l.pause(l.failedRounds), every/2))
 		}
-		l.answerExtensions(false)
+		l.completeExtensions(false)
 		l.emit(Notice{Kind: NoticeRenewFailed})
 	}
 }
 
-func (l *Lease) answerExtensions(ok bool) {
+func (l *Lease) completeExtensions(ok bool) {
 	r := l.requests
 	if r == nil {
 		return
@@ -163,7 +163,7 @@ func (l *Lease) nextRenewal(start clock.Instant) clock.Instant {
 		return Never
 	}
 	at := start.Add(l.cfg.RenewEvery)
-	if grain := clock.Instant(l.cfg.RenewGrain); grain > 0 {
+	if grain := clock.Instant(l.cfg.RenewGranularity); grain > 0 {
 		at -= at % grain
 	}
 	return at
@@ -196,7 +196,7 @@ func (l *Lease) Release(now clock.Instant) {
 	default:
 		return
 	}
-	l.inRound, l.standing = false, false
+	l.inRound, l.votesMayRemain = false, false
 	if now < l.minHoldAt {
 		l.delayRelease()
 	} else {
@@ -227,7 +227,7 @@ func (l *Lease) beginClose(now clock.Instant) {
 // whether it started a release.
 func (l *Lease) Close(now clock.Instant) bool {
 	l.beginClose(now)
-	closes := l.standing
+	closes := l.votesMayRemain
 	if closes {
 		l.Release(now)
 	} else {
@@ -237,7 +237,7 @@ func (l *Lease) Close(now clock.Instant) bool {
 }
 
 func (l *Lease) lose(why Reason) {
-	l.stage, l.reason, l.standing = StageLost, why, why != LostExpired
+	l.stage, l.reason, l.votesMayRemain = StageLost, why, why != LostExpired
 	l.inRound = false
 	l.q.Lose()
 	l.dropRequests()
@@ -248,7 +248,7 @@ func (l *Lease) dropRequests() {
 	if r := l.requests; r != nil {
 		r.extending = append(r.extending, r.extensions...)
 		r.extensions = nil
-		l.answerExtensions(false)
+		l.completeExtensions(false)
 		l.dropChanges()
 	}
 }
@@ -270,7 +270,7 @@ func (q *Quorum) lossReason() Reason {
 // startHolding enters StageHeld for a lease that was confirmed by requests sent at from.
 func (l *Lease) startHolding(now, from clock.Instant) {
 	l.stage, l.acquireState = StageHeld, nil
-	l.roundAt = from // for wakeRest, notifications trigger no renewal; most early ones are meant for waiters
+	l.roundAt = from // for wakeInterval, notifications trigger no renewal; most early ones are meant for waiters
 	l.renewAt = l.nextRenewal(from)
 	if l.cfg.MaxHold > 0 {
 		l.maxHoldAt = now.Add(l.cfg.MaxHold)

@@ -9,20 +9,20 @@ import (
 
 // queueState is the state of a Lease that is waiting in the stores' queues. When it has the turn
 // in a quorum of stores, it requests their votes. One ticket in all queues keeps the order fair
-// even though the stores do not communicate; see [Quorum.spare] for the queues that it joins.
+// even though the stores do not communicate; see [Quorum.skipsQueue] for the queues that it joins.
 // Notifications may be lost, so the lease also polls each store periodically.
 type queueState struct {
-	places       []queuePlace
-	failedRounds uint8         // attempts that failed although it was our turn
-	restUntil    clock.Instant // earliest start of the next attempt, or -Never
-	ready        Set           // stores where it is our turn
-	woken        Set           // our turn came while a call to the store was in flight
-	maxCounter   int64         // the highest counter that came with a turn
-	loneTurnAt   clock.Instant // when to act if the turns do not form a quorum
-	polledOthers bool          // checkLoneTurn has polled the stores that gave no turn
-	roundTrip    time.Duration // smoothed
-	standBackAt  clock.Instant // when to move to the back of the queue (see checkFutile); Never while a quorum responds
-	ticketAhead  int64         // offset of tickets from the local clock, in microseconds
+	places        []queuePlace
+	failedRounds  uint8         // attempts that failed although it was our turn
+	nextAttemptAt clock.Instant // earliest start of the next attempt, or -Never
+	ready         Set           // stores where it is our turn
+	woken         Set           // our turn came while a call to the store was in flight
+	maxCounter    int64         // the highest counter that came with a turn
+	loneTurnAt    clock.Instant // when to act if the turns do not form a quorum
+	polledOthers  bool          // checkLoneTurn has polled the stores that gave no turn
+	roundTrip     time.Duration // smoothed
+	moveToBackAt  clock.Instant // when to move to the back of the queue (see checkFutile); Never while a quorum responds
+	ticketAhead   int64         // offset of tickets from the local clock, in microseconds
 }
 
 // queuePlace is the lease's position in one store's queue.
@@ -33,10 +33,10 @@ type queuePlace struct {
 }
 
 const (
-	claimMin      = 100 * time.Millisecond // minimum duration of a turn
-	claimTrips    = 10                     // minimum duration of a turn, in round trips
-	aheadCheck    = time.Second            // interval at which a waiter checks that those ahead of it are alive
-	loneTurnTrips = 2                      // round trips without a quorum of turns after which a notification is presumed lost
+	claimMin           = 100 * time.Millisecond // minimum duration of a turn
+	claimRoundTrips    = 10                     // minimum duration of a turn, in round trips
+	aheadCheck         = time.Second            // interval at which a waiter checks that those ahead of it are alive
+	loneTurnRoundTrips = 2                      // round trips without a quorum of turns after which a notification is presumed lost
 )
 
 // roundTrip returns the smoothed round trip, 0 if it is unknown.
@@ -50,7 +50,7 @@ func (l *Lease) roundTrip() time.Duration {
 // claim returns the duration of a turn: long enough to use it, but short enough that an unused
 // turn does not stall other waiters.
 func (l *Lease) claim() time.Duration {
-	return max(min(max(claimMin, claimTrips*l.roundTrip()), l.cfg.Request.TTL/4), 1)
+	return max(min(max(claimMin, claimRoundTrips*l.roundTrip()), l.cfg.Request.TTL/4), 1)
 }
 
 // refreshEntry sets the entry and turn durations for subsequent requests.
@@ -73,7 +73,7 @@ func (l *Lease) requeue(now clock.Instant) {
 		// This can happen a few times when older waiters arrive. If it persists, a store is
 		// granting turns but not votes, so back off.
 		if w.failedRounds = min(w.failedRounds+1, 10); w.failedRounds > 4 {
-			w.restUntil = now.Add(min(retryMin<<(w.failedRounds-5), retryMax))
+			w.nextAttemptAt = now.Add(min(retryMin<<(w.failedRounds-5), retryMax))
 		}
 	}
 	l.refreshEntry(now)
@@ -84,7 +84,7 @@ func (l *Lease) ensureQueue() {
 	if l.queue != nil {
 		return
 	}
-	l.queue = &queueState{places: make([]queuePlace, l.cfg.Rule.N()), loneTurnAt: Never, restUntil: -Never, standBackAt: Never}
+	l.queue = &queueState{places: make([]queuePlace, l.cfg.Rule.N()), loneTurnAt: Never, nextAttemptAt: -Never, moveToBackAt: Never}
 	for i := range l.queue.places {
 		l.queue.places[i].pollAt = Never
 	}
@@ -111,8 +111,8 @@ func (l *Lease) onTurn(now clock.Instant, i int, counter int64) {
 	case StageWaiting:
 		w.ready, w.maxCounter = w.ready.With(i), max(w.maxCounter, counter)
 		w.places[i].pollAt = Never
-	case StageAsking:
-		if !l.q.AskOne(now, i) { // the store is already being queried; the turn remains if it rejects the request
+	case StageAcquiring:
+		if !l.q.RequestOne(now, i) { // the store is already being queried; the turn remains if it rejects the request
 			w.ready, w.maxCounter = w.ready.With(i), max(w.maxCounter, counter)
 		}
 	}
@@ -122,9 +122,9 @@ func (l *Lease) onTurn(now clock.Instant, i int, counter int64) {
 func (l *Lease) onQueueWake(now clock.Instant, i int, k Wake) {
 	switch {
 	case l.stage == StageHeld && k.Kind == WakeTurn:
-		l.q.AnswerLateTurn(now, i)
+		l.q.HandleLateTurn(now, i)
 		return
-	case !l.cfg.Queues || l.stage > StageAsking || l.queue == nil && k.Kind != WakeTurn:
+	case !l.cfg.Queues || l.stage > StageAcquiring || l.queue == nil && k.Kind != WakeTurn:
 		return
 	}
 	l.ensureQueue() // a turn notification may arrive before the response that confirms the entry
@@ -140,7 +140,7 @@ func (l *Lease) onQueueWake(now clock.Instant, i int, k Wake) {
 		}
 	case WakeStarted, WakeEnded:
 		// A turn notification may have been missed while there was no watch.
-		if l.stage == StageWaiting && !l.queue.ready.Has(i) && !l.q.spare(i) {
+		if l.stage == StageWaiting && !l.queue.ready.Has(i) && !l.q.skipsQueue(i) {
 			l.queue.places[i].pollAt = now
 		}
 	}
@@ -171,10 +171,10 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	}
 	l.checkFutile(now)
 	l.refreshEntry(now)
-	if now >= w.restUntil {
-		w.restUntil = -Never
+	if now >= w.nextAttemptAt {
+		w.nextAttemptAt = -Never
 	}
-	if l.cfg.Rule.Met(w.ready) && w.restUntil == -Never {
+	if l.cfg.Rule.Met(w.ready) && w.nextAttemptAt == -Never {
 		ready, high := w.ready, w.maxCounter
 		w.ready, w.maxCounter, w.loneTurnAt, w.polledOthers = 0, 0, Never, false
 		for i := range w.places {
@@ -182,8 +182,8 @@ func (l *Lease) settleQueue(now clock.Instant) {
 				w.places[i].pollAt = Never
 			}
 		}
-		l.stage = StageAsking
-		l.q.AskReady(now, ready, high)
+		l.stage = StageAcquiring
+		l.q.RequestReady(now, ready, high)
 		return
 	}
 	l.checkLoneTurn(now)
@@ -191,7 +191,7 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	// work, and could mistake an outage for contention.
 	long := now >= l.q.start.Add(aheadCheck) && slices.ContainsFunc(w.places, func(p queuePlace) bool { return now >= p.pollAt })
 	for i := range w.places {
-		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && (long || !l.q.spare(i)) {
+		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && (long || !l.q.skipsQueue(i)) {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)
 		}
@@ -205,14 +205,14 @@ func (l *Lease) checkFutile(now clock.Instant) {
 	w := l.queue
 	switch {
 	case l.lastFailure != FailureNoQuorum:
-		w.standBackAt = Never
+		w.moveToBackAt = Never
 		return
-	case now >= w.standBackAt:
-		l.q.StandBack(ticketTime(now) + w.ticketAhead)
-	case w.standBackAt != Never:
+	case now >= w.moveToBackAt:
+		l.q.MoveToBack(ticketTime(now) + w.ticketAhead)
+	case w.moveToBackAt != Never:
 		return
 	}
-	w.standBackAt = now.Add(l.claim())
+	w.moveToBackAt = now.Add(l.claim())
 }
 
 // ticketTime returns an instant in the unit of tickets.
@@ -229,7 +229,7 @@ func (l *Lease) checkLoneTurn(now clock.Instant) {
 	case w.loneTurnAt == Never:
 		// Wait at least hedgeMin: a turn that comes during a poll would have to wait for its
 		// response. If a notification was lost, there is time until that turn ends.
-		w.loneTurnAt = now.Add(min(max(loneTurnTrips*w.roundTrip, hedgeMin), max(l.claim()/2, time.Millisecond)))
+		w.loneTurnAt = now.Add(min(max(loneTurnRoundTrips*w.roundTrip, hedgeMin), max(l.claim()/2, time.Millisecond)))
 	case now >= w.loneTurnAt:
 		for i := range w.places {
 			if w.ready.Has(i) == w.polledOthers {
@@ -243,8 +243,8 @@ func (l *Lease) checkLoneTurn(now clock.Instant) {
 // next returns when something is due in a queue.
 func (w *queueState) next() clock.Instant {
 	at := w.loneTurnAt
-	if w.restUntil != -Never {
-		at = min(at, w.restUntil)
+	if w.nextAttemptAt != -Never {
+		at = min(at, w.nextAttemptAt)
 	}
 	for i := range w.places {
 		at = min(at, w.places[i].pollAt)
@@ -252,11 +252,11 @@ func (w *queueState) next() clock.Instant {
 	return at
 }
 
-// placeAnswer classifies a response by the lease's position in the store's queue.
-type placeAnswer uint8
+// placeStatus classifies a response by the lease's position in the store's queue.
+type placeStatus uint8
 
 const (
-	placeUnknown   placeAnswer = iota // the outcome is unknown or does not concern the queue
+	placeUnknown   placeStatus = iota // the outcome is unknown or does not concern the queue
 	placeMissing                      // the store does not keep our entry
 	placeFirst                        // it is our turn
 	placeWasFirst                     // behind other waiters, but our turn came after the store responded
@@ -266,7 +266,7 @@ const (
 
 // classify derives the queue position from a response. queued indicates that the store has our
 // entry, and woken that a turn notification arrived while the call was in flight.
-func classify(c call, a Answer, queued, woken bool) placeAnswer {
+func classify(c call, a Response, queued, woken bool) placeStatus {
 	there := a.Outcome == Contended || a.Outcome == Ready
 	switch {
 	case there && c.wait.Queued() && !queued:
@@ -283,9 +283,9 @@ func classify(c call, a Answer, queued, woken bool) placeAnswer {
 	return placeUnknown
 }
 
-// onQueueAnswer updates the lease's position in store i's queue from a response, and schedules the
+// onQueueResponse updates the lease's position in store i's queue from a response, and schedules the
 // next request to that store.
-func (l *Lease) onQueueAnswer(now clock.Instant, i int, c call, a Answer) {
+func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 	if !l.cfg.Queues || c.verb != Acquire || c.kind != New || l.stage >= StageHeld || l.queue == nil && a.Outcome == Granted {
 		return
 	}
@@ -340,7 +340,7 @@ func (l *Lease) updateWaitReason() {
 }
 
 // measure updates the smoothed round-trip time if the store responded.
-func (w *queueState) measure(took time.Duration, a Answer) {
+func (w *queueState) measure(took time.Duration, a Response) {
 	switch {
 	case a.Outcome == Unknown || a.Outcome == Undelivered:
 	case w.roundTrip == 0:

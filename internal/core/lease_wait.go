@@ -10,12 +10,12 @@ const (
 	// watchAfter is how long a lock is held before its holder watches it. Most locks are
 	// released sooner, and each watch costs a subscription at every store.
 	watchAfter = time.Second
-	// wakeRest is the minimum interval between renewals triggered by notifications. Without it,
+	// wakeInterval is the minimum interval between renewals triggered by notifications. Without it,
 	// contenders that keep acquiring and releasing votes could make a holder renew constantly.
-	wakeRest = time.Second
-	// restedReaders is the number of readers of a key that may each renew once per wakeRest. With
+	wakeInterval = time.Second
+	// readersPerWakeInterval is the number of readers of a key that may each renew once per wakeInterval. With
 	// more readers the interval grows; otherwise every release would make all other readers renew.
-	restedReaders = 10
+	readersPerWakeInterval = 10
 )
 
 // acquireState is the state that a Lease needs only during acquisition.
@@ -124,11 +124,11 @@ func (l *Lease) Notify(now clock.Instant, store int, w Wake) {
 		switch l.stage {
 		case StageWaiting:
 			l.retrySoon(now)
-		case StageAsking:
+		case StageAcquiring:
 			l.missedWake = true // a rejection that arrives later may predate this notification
 		case StageHeld:
 			if l.cfg.RenewEvery > 0 {
-				rest := wakeRest * time.Duration(max(1, l.q.Readers()/restedReaders))
+				rest := wakeInterval * time.Duration(max(1, l.q.Readers()/readersPerWakeInterval))
 				l.renewAt = min(l.renewAt, max(now, l.roundAt.Add(rest)))
 			}
 		}
@@ -204,10 +204,10 @@ const attemptsAfterMove = 3
 // backoff returns the delay after a failed attempt.
 func (l *Lease) backoff() time.Duration {
 	l.attempts++
-	if moved := l.q.refusedCounter > l.lastCounter; moved && l.lastCounter > 0 && l.lastFailure == FailureHeld {
+	if moved := l.q.rejectedCounter > l.lastCounter; moved && l.lastCounter > 0 && l.lastFailure == FailureHeld {
 		l.attempts = min(l.attempts, attemptsAfterMove)
 	}
-	l.lastCounter = l.q.refusedCounter
+	l.lastCounter = l.q.rejectedCounter
 	return l.pause(l.attempts)
 }
 
@@ -222,12 +222,12 @@ func (l *Lease) pause(attempt uint32) time.Duration {
 	if bound <= 0 {
 		return 0
 	}
-	return time.Duration(l.draw() % uint64(bound))
+	return time.Duration(l.random() % uint64(bound))
 }
 
-// draw returns a random number by SplitMix64 (Steele, Lea, Flood 2014). Its whole state is
+// random returns a random number by SplitMix64 (Steele, Lea, Flood 2014). Its whole state is
 // one word, so a cloned lease draws the same numbers.
-func (l *Lease) draw() uint64 {
+func (l *Lease) random() uint64 {
 	l.rng += 0x9e3779b97f4a7c15
 	z := l.rng
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9

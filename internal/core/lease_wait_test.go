@@ -14,7 +14,7 @@ func TestAdmittedWaiterDoesNotPark(t *testing.T) {
 	l := core.NewLease(core.LeaseConfig{Config: config(1, 0), Wait: -1, BackoffMin: 10 * time.Millisecond, BackoffMax: time.Second})
 	l.Admit(0, 0)
 	call := l.Calls()[0]
-	l.Answer(0, 0, call.Seq, core.Answer{Outcome: core.Contended, Clean: true})
+	l.OnResponse(0, 0, call.Seq, core.Response{Outcome: core.Contended, Clean: true})
 	if l.Stage() != core.StageWaiting {
 		t.Fatalf("stage after a rejection = %v, want waiting", l.Stage())
 	}
@@ -44,9 +44,9 @@ func TestWaitTimeoutWithPendingResponsesReportsHeld(t *testing.T) {
 			for _, c := range l.Calls() {
 				switch c.Store {
 				case 0:
-					l.Answer(0, 0, c.Seq, core.Answer{Outcome: core.Granted, Token: 5})
+					l.OnResponse(0, 0, c.Seq, core.Response{Outcome: core.Granted, Token: 5})
 				case 1:
-					l.Answer(0, 1, c.Seq, core.Answer{Outcome: core.Contended, Clean: true})
+					l.OnResponse(0, 1, c.Seq, core.Response{Outcome: core.Contended, Clean: true})
 				}
 			}
 		}
@@ -74,7 +74,7 @@ func TestTurnNotificationBeforeResponse(t *testing.T) {
 	take := l.Calls()[0]
 	l.Notify(0, 0, core.Wake{Kind: core.WakeStarted})
 	l.Notify(at(time.Millisecond), 0, core.Wake{Kind: core.WakeTurn, Counter: 7})
-	l.Answer(at(2*time.Millisecond), 0, take.Seq, core.Answer{Outcome: core.Contended, Ticket: 5, Left: 30 * time.Second})
+	l.OnResponse(at(2*time.Millisecond), 0, take.Seq, core.Response{Outcome: core.Contended, Ticket: 5, Left: 30 * time.Second})
 	for wait := 0; wait < 20; wait++ {
 		if calls := l.Calls(); len(calls) > 0 && calls[0].Req.Verb == core.Acquire && calls[0].Req.Wait == core.WaitTake {
 			return
@@ -96,11 +96,11 @@ func TestReadersThrottleRenewalsAfterReleases(t *testing.T) {
 	}{{1, time.Second}, {10, time.Second}, {30, 3 * time.Second}, {1000, 5 * time.Second}} {
 		cfg := core.LeaseConfig{Config: config(1, 0), RenewEvery: 5 * time.Second}
 		l := core.NewLease(cfg)
-		answer := core.Answer{Outcome: core.Granted, Token: 5, Readers: row.readers}
+		response := core.Response{Outcome: core.Granted, Token: 5, Readers: row.readers}
 		l.Start(0)
-		l.Answer(0, 0, l.Calls()[0].Seq, answer)
+		l.OnResponse(0, 0, l.Calls()[0].Seq, response)
 		l.Extend(0, 1, cfg.Request.TTL)
-		l.Answer(0, 0, l.Calls()[0].Seq, answer)
+		l.OnResponse(0, 0, l.Calls()[0].Seq, response)
 		l.Notify(0, 0, core.Wake{Kind: core.WakeChanged})
 		if next := time.Duration(l.Next()); next != row.want {
 			t.Errorf("with %d readers the next renewal is after %v, want %v", row.readers, next, row.want)
@@ -122,7 +122,7 @@ func TestBackoffBounds(t *testing.T) {
 		l.Start(now)
 		for n := range shortest {
 			call := l.Calls()[0]
-			l.Answer(now, call.Store, call.Seq, core.Answer{Outcome: core.Contended, Clean: true})
+			l.OnResponse(now, call.Store, call.Seq, core.Response{Outcome: core.Contended, Clean: true})
 			attempts := l.Quorum().Attempt()
 			start := now
 			for l.Quorum().Attempt() == attempts { // the lease also wakes up for periodic notices

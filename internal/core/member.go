@@ -10,11 +10,11 @@ import (
 type vote uint8
 
 const (
-	notAsked vote = iota
-	pending       // requested; a response still counts
-	granted       // the token is in member.token
-	refused       // definitely rejected
-	unclear       // unknown outcome: a vote may exist but cannot be counted
+	notRequested  vote = iota
+	pending            // requested; a response still counts
+	granted            // the token is in member.token
+	rejected           // definitely rejected
+	indeterminate      // unknown outcome: a vote may exist but cannot be counted
 )
 
 // want is the request to send to a store when the call in flight has ended.
@@ -101,15 +101,15 @@ type member struct {
 	clean         bool // the last response reported no state for this owner
 	mayArriveLate bool // an earlier request may still be on its way
 
-	releaseDue      bool // a release is due
-	releaseAnswered bool // the store has responded to the latest release
-	releaseFailed   bool // the latest release failed at least once
+	releaseDue       bool // a release is due
+	releaseResponded bool // the store has responded to the latest release
+	releaseFailed    bool // the latest release failed at least once
 }
 
 // reset prepares for a new attempt. It keeps the state of calls in flight, pending releases, and
 // requests that may still arrive.
 func (m *member) reset() {
-	m.want, m.vote, m.token, m.failedConfirms = wantNothing, notAsked, 0, 0
+	m.want, m.vote, m.token, m.failedConfirms = wantNothing, notRequested, 0, 0
 	m.outcome, m.outcomeOfRelease, m.took = NotAsked, false, 0
 	m.takenOver, m.forced, m.overtaken, m.oldHolder, m.retries = false, false, false, false, 0
 	m.givenUp, m.giveUpAt = false, Never
@@ -136,7 +136,7 @@ func (m *member) repairing(round uint32) bool {
 }
 
 // noteLeftover records whether a completed Acquire may have left state in the store.
-func (m *member) noteLeftover(a Answer, bugs Bugs) {
+func (m *member) noteLeftover(a Response, bugs Bugs) {
 	switch a.Outcome {
 	case Granted:
 		m.clean = false
@@ -197,7 +197,7 @@ func (m *member) tick(now clock.Instant) {
 // scheduleRelease makes a release due now. It is retried until limit has passed.
 func (m *member) scheduleRelease(now clock.Instant, limit time.Duration) {
 	m.want = wantNothing
-	m.releaseDue, m.releaseAnswered, m.releaseFailed = true, false, m.busy && m.timedOut
+	m.releaseDue, m.releaseResponded, m.releaseFailed = true, false, m.busy && m.timedOut
 	m.releaseTries, m.releaseRetryAt, m.releaseUntil = 0, now, now.Add(limit)
 }
 

@@ -102,34 +102,34 @@ const (
 
 // Request is one message to one store.
 type Request struct {
-	Verb   Verb
-	Kind   Kind
-	Mode   Mode
-	Order  Order
-	Entomb bool // for Release: leave a tombstone, which rejects delayed requests from these attempts
-	Scan   bool // for ReadStep: also scan the counters, to report a Ceiling
-	Owner  Owner
-	Key    string
-	Label  string
-	TTL    time.Duration
-	Floor  int64         // New, Convert, Extend: the token will be at least this; Repair: the token itself
-	Limit  time.Duration // timeout of this call
-	Cut    bool          // Limit is not CallLimit, but derived from the time that the operation or lease has left
-	MaxTTL time.Duration
-	Set    uint64 // fingerprint of members, strategy and MaxTTL
-	Raise  RaiseOrder
-	Serve  *ServeOrder   // for Serve; a pointer keeps other requests small
-	Wait   WaitKind      // for Acquire: what a rejection leaves in the store
-	Ticket int64         // rank in the queue, the same at all stores; 0 requests one
-	Keep   time.Duration // how long the entry in the queue lasts unless refreshed
-	Claim  time.Duration // how long a turn of this owner lasts
+	Verb         Verb
+	Kind         Kind
+	Mode         Mode
+	Order        Order
+	Entomb       bool // for Release: leave a tombstone, which rejects delayed requests from these attempts
+	Scan         bool // for ReadStep: also scan the counters, to report a Ceiling
+	Owner        Owner
+	Key          string
+	Label        string
+	TTL          time.Duration
+	Floor        int64         // New, Convert, Extend: the token will be at least this; Repair: the token itself
+	Limit        time.Duration // timeout of this call
+	LimitDerived bool          // Limit is not CallLimit, but derived from the time that the operation or lease has left
+	MaxTTL       time.Duration
+	Set          uint64 // fingerprint of members, strategy and MaxTTL
+	Raise        RaiseRequest
+	Serve        *ServeRequest // for Serve; a pointer keeps other requests small
+	Wait         WaitKind      // for Acquire: what a rejection leaves in the store
+	Ticket       int64         // rank in the queue, the same at all stores; 0 requests one
+	Keep         time.Duration // how long the entry in the queue lasts unless refreshed
+	Claim        time.Duration // how long a turn of this owner lasts
 
 	ScanLimit time.Duration // the part of Limit that the scan may take
 }
 
-// RaiseOrder is the body of a Raise request, which ends a quarantine or, at an operator's request,
+// RaiseRequest is the body of a Raise request, which ends a quarantine or, at an operator's request,
 // starts one.
-type RaiseOrder struct {
+type RaiseRequest struct {
 	Quarantine string // the quarantine to end; a store in a different one rejects the request
 	Step       int64  // the highest step of a quorum, read after the quarantine period elapsed
 	Alone      bool   // no such quorum is available, so token order depends on the servers' clocks
@@ -139,26 +139,26 @@ type RaiseOrder struct {
 	Ceiling    int64  // if positive, the new base; otherwise the store rounds up from Step
 }
 
-// Answer is a store's response to a Request.
-type Answer struct {
-	Outcome  Outcome
-	Mode     Mode
-	Previous Previous
-	Clean    bool          // in a rejection: the store has no state for this owner
-	Forced   bool          // the owner's vote was removed by force; Label says by whom
-	Enough   bool          // for a release that must be retried: a quorum of the nested set has acknowledged it
-	Retired  bool          // for ReadSets; see Member
-	Token    int64         // the token of the owner's vote or, in a rejection, the key's counter
-	TTL      time.Duration // the vote's TTL, at least as long as requested
-	Readers  int           // number of readers that hold the key
-	Left     time.Duration // remaining time of the holder's vote or of the quarantine
-	Label    string        // the holder's label
-	Server   string        // identifies the server
-	Reason   string        // for error messages
-	Step     StepReading
-	Sets     Sets  // for ReadSets and in a mismatch: the sets that the store serves
-	Ticket   int64 // the owner's rank in the queue, or one to use in the other stores
-	Rank     int   // number of waiters ahead of the owner
+// Response is a store's response to a Request.
+type Response struct {
+	Outcome        Outcome
+	Mode           Mode
+	Previous       Previous
+	Clean          bool          // in a rejection: the store has no state for this owner
+	Forced         bool          // the owner's vote was removed by force; Label says by whom
+	QuorumReleased bool          // for a release that must be retried: a quorum of the nested set has acknowledged it
+	Retired        bool          // for ReadSets; see Member
+	Token          int64         // the token of the owner's vote or, in a rejection, the key's counter
+	TTL            time.Duration // the vote's TTL, at least as long as requested
+	Readers        int           // number of readers that hold the key
+	Left           time.Duration // remaining time of the holder's vote or of the quarantine
+	Label          string        // the holder's label
+	Server         string        // identifies the server
+	Reason         string        // for error messages
+	Step           StepReading
+	Sets           Sets  // for ReadSets and in a mismatch: the sets that the store serves
+	Ticket         int64 // the owner's rank in the queue, or one to use in the other stores
+	Rank           int   // number of waiters ahead of the owner
 }
 
 // StepReading is the body of a response to ReadStep. A step is the high-water mark of a store's

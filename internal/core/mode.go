@@ -8,9 +8,9 @@ import (
 
 // modeChange is a mode change that the holder requested.
 type modeChange struct {
-	serial   uint32
-	to       Mode
-	answered bool // the caller knows the result; a failed promotion may still be undone
+	serial    uint32
+	to        Mode
+	responded bool // the caller knows the result; a failed promotion may still be undone
 }
 
 // modeStep is the progress of the first pending mode change.
@@ -58,10 +58,10 @@ func (l *Lease) CancelPromotion(now clock.Instant, serial uint32) {
 	r := l.ensureRequests()
 	for i := range r.changes {
 		c := &r.changes[i]
-		if c.serial != serial || c.to != Exclusive || c.answered {
+		if c.serial != serial || c.to != Exclusive || c.responded {
 			continue
 		}
-		c.answered = true
+		c.responded = true
 		l.emit(Notice{Kind: NoticeChanged, Serial: serial, Failure: FailureAbandoned})
 		switch {
 		case i > 0 || r.modeStep <= modeCountsReaders:
@@ -139,7 +139,7 @@ func (l *Lease) settleChange(now clock.Instant) {
 		case won:
 			l.endChange(true, FailureNone)
 		case l.inRound:
-		case l.q.following && l.q.refusedAs(Mismatch) != 0:
+		case l.q.following && l.q.rejectedWith(Mismatch) != 0:
 			r.modeStep = modeUndoing // the stores have reached another stage; the holder already acts as a reader
 		default:
 			l.lose(LostQuorum)
@@ -152,7 +152,7 @@ func (l *Lease) endChange(ok bool, why Failure) {
 	r := l.requests
 	c := r.changes[0]
 	r.changes, r.modeStep = r.changes[1:], modeWaits
-	if !c.answered {
+	if !c.responded {
 		l.emit(Notice{Kind: NoticeChanged, Serial: c.serial, OK: ok, Failure: why})
 	}
 }
@@ -161,7 +161,7 @@ func (l *Lease) endChange(ok bool, why Failure) {
 func (l *Lease) dropChanges() {
 	l.requests.modeStep = modeWaits
 	for _, c := range l.requests.changes {
-		if !c.answered {
+		if !c.responded {
 			l.emit(Notice{Kind: NoticeChanged, Serial: c.serial})
 		}
 	}
@@ -201,19 +201,19 @@ func (q *Quorum) Promote(now clock.Instant) {
 	q.promotion = &promotion{votes: q.Votes(), token: q.maxToken}
 	q.kind, q.mode = Convert, Exclusive
 	q.attempt++
-	q.phase, q.failure, q.start = PhaseAsking, FailureNone, now
+	q.phase, q.failure, q.start = PhaseAcquiring, FailureNone, now
 	q.maxToken++ // the new token must be above the reader's
 	for i := range q.members {
 		m := &q.members[i]
 		m.reset()
-		m.vote = refused // only existing votes can be converted
+		m.vote = rejected // only existing votes can be converted
 		if q.promotion.votes.Has(i) {
 			m.vote, m.want = pending, wantAcquire
 			m.giveUpAt = now.Add(q.cfg.CallLimit)
 			q.flush(now, i)
 		}
 	}
-	q.ask(now)
+	q.requestVotes(now)
 }
 
 // undoPromotion restores the shared lease after a failed promotion. It demotes every vote in a new
@@ -224,11 +224,11 @@ func (q *Quorum) undoPromotion(now clock.Instant, why Failure) {
 	q.failure, q.maxToken, q.promotion = why, from.token, nil
 	for i := range q.members {
 		m := &q.members[i]
-		gone := m.vote == refused && m.outcome == NotHeld
+		gone := m.vote == rejected && m.outcome == NotHeld
 		if from.votes.Has(i) && !gone {
 			m.vote, m.token = granted, q.maxToken
 		} else {
-			m.vote = refused
+			m.vote = rejected
 		}
 	}
 	if q.cfg.Bugs.has(BugUndoByRelease) {
@@ -257,14 +257,14 @@ func (q *Quorum) Demote(now clock.Instant, ttl time.Duration) {
 	q.checkRound(now)
 }
 
-// onDemoteAnswer handles the response to a demotion. Only the lease's own token counts: a
+// onDemoteResponse handles the response to a demotion. Only the lease's own token counts: a
 // vote that a failed promotion had converted has a higher one, which other readers and
 // writers may have seen.
-func (q *Quorum) onDemoteAnswer(now clock.Instant, i int, c call, a Answer) {
+func (q *Quorum) onDemoteResponse(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
 	q.noteLeftover(i, a)
-	q.onExtendAnswer(now, i, c, a)
-	if m.vote == refused && a.Outcome == Granted && c.attempt == q.attempt && q.phase == PhaseHeld {
+	q.onExtendResponse(now, i, c, a)
+	if m.vote == rejected && a.Outcome == Granted && c.attempt == q.attempt && q.phase == PhaseHeld {
 		m.staleVote = true
 	}
 }

@@ -18,7 +18,7 @@ type mutant struct {
 	name   string
 	scope  scope
 	bugs   core.Bugs
-	mutate func(*model.Name, *core.Request)
+	mutate func(*model.KeyState, *core.Request)
 }
 
 var mutants = []mutant{
@@ -26,11 +26,11 @@ var mutants = []mutant{
 		scope: scope{modes: twoWriters, counters: lagging, left: budget{Unknown: 2}, earlyExpiry: true}},
 	{name: "write-back without owner check", bugs: core.BugWriteBackUnowned,
 		scope: scope{modes: twoWriters, counters: lagging, left: budget{Unknown: 2}, earlyExpiry: true}},
-	{name: "response not compared with the floor", bugs: core.BugAnswerNotCompared,
+	{name: "response not compared with the floor", bugs: core.BugResponseNotCompared,
 		scope: scope{modes: twoWriters, counters: lagging, left: budget{Unknown: 1, Duplicate: 1}, earlyExpiry: true}},
 	{name: "one owner for all attempts", bugs: core.BugOneOwner,
 		scope: scope{modes: twoWriters, attempts: [maxClients]uint32{2}, faulty: 1, left: budget{Unknown: 3, Late: 1}, exclusion: true, release: true}},
-	{name: "stale response counts", bugs: core.BugVoidCounts,
+	{name: "stale response counts", bugs: core.BugStaleResponseCounts,
 		scope: scope{modes: twoWriters, attempts: [maxClients]uint32{2}, faulty: 1, left: budget{Slow: 1, Unknown: 2}, exclusion: true, release: true}},
 	{name: "unknown outcome treated as a rejection", bugs: core.BugUnknownIsNo,
 		scope: scope{modes: twoWriters, left: budget{Unknown: 1, Release: 1}, release: true, cleanup: true}},
@@ -38,12 +38,12 @@ var mutants = []mutant{
 		scope: scope{modes: twoWriters, left: budget{Cancel: 1}, release: true, cleanup: true}},
 	{name: "late grant above the token kept", bugs: core.BugLateGrantKept,
 		scope: scope{order: core.AllAtOnce, counters: lagging, modes: twoWriters[:1], release: true, cleanup: true}},
-	{name: "repair increments the counter", mutate: func(_ *model.Name, r *core.Request) {
+	{name: "repair increments the counter", mutate: func(_ *model.KeyState, r *core.Request) {
 		if r.Kind == core.Repair {
 			r.Kind = core.New
 		}
 	}, scope: scope{modes: twoWriters, left: budget{Extend: 1}, earlyExpiry: true}},
-	{name: "repair accepted although the counter exceeds its token", mutate: func(n *model.Name, r *core.Request) {
+	{name: "repair accepted although the counter exceeds its token", mutate: func(n *model.KeyState, r *core.Request) {
 		if r.Kind == core.Repair {
 			n.Counter = min(n.Counter, r.Floor)
 		}
@@ -55,12 +55,12 @@ var mutants = []mutant{
 		scope: scope{modes: []core.Mode{core.Shared, core.Exclusive}, left: budget{Promote: 1, Unknown: 1}, exclusion: true, release: true}},
 	{name: "exclusive until the demotion is confirmed", bugs: core.BugDemoteLate,
 		scope: scope{modes: []core.Mode{core.Exclusive, core.Shared}, left: budget{Demote: 1, Unknown: 1}, exclusion: true}},
-	{name: "promotion despite other readers", mutate: func(n *model.Name, r *core.Request) {
+	{name: "promotion despite other readers", mutate: func(n *model.KeyState, r *core.Request) {
 		if r.Kind == core.Convert && r.Mode == core.Exclusive {
 			n.Votes = slices.DeleteFunc(n.Votes, func(v model.Vote) bool { return v.Owner.ID != r.Owner.ID })
 		}
 	}, scope: scope{modes: readers, left: budget{Promote: 1}, exclusion: true}},
-	{name: "demotion clears the writer flag", mutate: func(n *model.Name, r *core.Request) {
+	{name: "demotion clears the writer flag", mutate: func(n *model.KeyState, r *core.Request) {
 		if r.Kind == core.Convert && r.Mode == core.Shared {
 			n.Writer = false
 		}
@@ -117,7 +117,7 @@ func TestMutantLostLeaseRevived(t *testing.T) {
 		calls := l.Calls()
 		late := clock.Instant(leaseTTL) // the responses arrive after the lease has expired
 		for _, c := range calls {
-			l.Answer(late, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 7})
+			l.OnResponse(late, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 7})
 		}
 		return l.Until() > late
 	})
@@ -141,9 +141,9 @@ func TestMutantStepsReadBeforeQuarantineEnds(t *testing.T) {
 		writeBack := holder.Calls()
 
 		cl.stores[0].Forget("run 2")
-		f := core.NewRefill(core.RefillConfig{Rule: core.Majority(3), Store: 0, Request: first.Request, CallLimit: limit, Bugs: bugs})
+		f := core.NewRecovery(core.RecoveryConfig{Rule: core.Majority(3), Store: 0, Request: first.Request, CallLimit: limit, Bugs: bugs})
 		f.Start(cl.now)
-		raise := cl.refill(f)
+		raise := cl.recovery(f)
 
 		cl.deliver(holder, writeBack...)
 		if holder.Phase() != core.PhaseHeld {
@@ -151,12 +151,12 @@ func TestMutantStepsReadBeforeQuarantineEnds(t *testing.T) {
 		}
 		// The quarantine period elapses, and only then does a raise that was sent earlier arrive.
 		cl.now = cl.now.Add(time.Minute)
-		if f.Stage() == core.RefillResting {
+		if f.Stage() == core.RecoveryWaiting {
 			f.Wake(cl.now)
-			raise = cl.refill(f)
+			raise = cl.recovery(f)
 		}
 		cl.deliver(f, raise...)
-		if f.Stage() != core.RefillDone {
+		if f.Stage() != core.RecoveryDone {
 			t.Fatalf("stage %v, want store a raised", f.Stage())
 		}
 		second := config(3, 0)
@@ -187,19 +187,19 @@ func newCluster() *cluster {
 
 type stateMachine interface {
 	Calls() []core.Call
-	Answer(clock.Instant, int, uint32, core.Answer)
+	OnResponse(clock.Instant, int, uint32, core.Response)
 }
 
 func (cl *cluster) deliver(m stateMachine, calls ...core.Call) {
 	for _, c := range calls {
-		m.Answer(cl.now, c.Store, c.Seq, cl.stores[c.Store].Apply(c.Req, model.Time(cl.now)/1000))
+		m.OnResponse(cl.now, c.Store, c.Seq, cl.stores[c.Store].Apply(c.Req, model.Time(cl.now)/1000))
 	}
 }
 
 // deliverAttempt delivers the calls of an attempt, and the calls that follow, to the given stores,
 // and loses all others. It stops before a confirmation.
 func (cl *cluster) deliverAttempt(q *core.Quorum, stores ...int) {
-	for q.Phase() == core.PhaseAsking {
+	for q.Phase() == core.PhaseAcquiring {
 		calls := q.Calls()
 		if len(calls) == 0 {
 			return
@@ -208,18 +208,18 @@ func (cl *cluster) deliverAttempt(q *core.Quorum, stores ...int) {
 			if slices.Contains(stores, c.Store) {
 				cl.deliver(q, c)
 			} else {
-				q.Answer(cl.now, c.Store, c.Seq, core.Answer{Outcome: core.Unknown})
+				q.OnResponse(cl.now, c.Store, c.Seq, core.Response{Outcome: core.Unknown})
 			}
 		}
-		if q.Phase() == core.PhaseAsking && q.Votes().Len() >= 2 {
+		if q.Phase() == core.PhaseAcquiring && q.Votes().Len() >= 2 {
 			return
 		}
 	}
 }
 
-// refill delivers the calls of a Refill to the stores, but returns a Raise instead of
+// recovery delivers the calls of a Recovery to the stores, but returns a Raise instead of
 // sending it.
-func (cl *cluster) refill(f *core.Refill) []core.Call {
+func (cl *cluster) recovery(f *core.Recovery) []core.Call {
 	for {
 		calls := f.Calls()
 		if len(calls) == 0 || calls[0].Req.Verb == core.Raise {

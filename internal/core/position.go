@@ -94,12 +94,12 @@ func readingOf(cfg SetChangeConfig, members []Member) (r reading) {
 				*stores = stores.With(i)
 			}
 		}
-		add(&r.silent, !m.Answered)
-		add(&r.empty, m.Answered && m.Serves.N == 0)
-		add(&r.old, m.Answered && m.Serves.Has(cfg.From))
-		add(&r.joint, m.Answered && m.Serves.Has(cfg.Joint))
-		add(&r.new, m.Answered && m.Serves.Has(cfg.To))
-		add(&r.recorded, m.Answered && m.Serves.Has(cfg.To) && m.Retired)
+		add(&r.silent, !m.Responded)
+		add(&r.empty, m.Responded && m.Sets.N == 0)
+		add(&r.old, m.Responded && m.Sets.Has(cfg.From))
+		add(&r.joint, m.Responded && m.Sets.Has(cfg.Joint))
+		add(&r.new, m.Responded && m.Sets.Has(cfg.To))
+		add(&r.recorded, m.Responded && m.Sets.Has(cfg.To) && m.Retired)
 	}
 	return r
 }

@@ -17,7 +17,7 @@ func membersOf(text string) (members []core.Member) {
 				sets = append(sets, set)
 			}
 		}
-		members = append(members, core.Member{Answered: word != "?", Serves: core.SetsOf(sets...), Retired: strings.HasSuffix(word, "r")})
+		members = append(members, core.Member{Responded: word != "?", Sets: core.SetsOf(sets...), Retired: strings.HasSuffix(word, "r")})
 	}
 	return members
 }

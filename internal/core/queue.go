@@ -68,7 +68,7 @@ func (q *Quorum) waitKind(m *member) WaitKind {
 		return q.cfg.Request.Wait
 	case m.queueOnly:
 		return WaitQueue
-	case q.entry.ticket > 0, q.attempt == 1 && q.askedCount == 1 && q.order() != AllAtOnce, q.cfg.Bugs.has(BugOwnTickets):
+	case q.entry.ticket > 0, q.attempt == 1 && q.requestedCount == 1 && q.order() != AllAtOnce, q.cfg.Bugs.has(BugOwnTickets):
 		return WaitTake
 	}
 	return WaitNone
@@ -86,7 +86,7 @@ func (q *Quorum) addQueueFields(m *member, r *Request) {
 }
 
 // noteQueued records whether the store keeps our entry, and the ticket that it assigned.
-func (q *Quorum) noteQueued(m *member, c call, a Answer) {
+func (q *Quorum) noteQueued(m *member, c call, a Response) {
 	if q.entry.ticket == 0 || c.getsTicket && a.Ticket > 0 {
 		q.entry.ticket = a.Ticket
 	}
@@ -94,21 +94,21 @@ func (q *Quorum) noteQueued(m *member, c call, a Answer) {
 	m.queued = c.wait.Queued() && there && a.Ticket > 0 && (a.Ticket == q.entry.ticket || q.cfg.Bugs.has(BugOwnTickets))
 }
 
-// onQueueAnswer handles the response to a request to join the queue. The store may return an
+// onQueueResponse handles the response to a request to join the queue. The store may return an
 // existing vote for the current attempt, which counts like any other.
-func (q *Quorum) onQueueAnswer(now clock.Instant, i int, c call, a Answer) {
+func (q *Quorum) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
-	if a.Outcome == Granted && (q.phase == PhaseAsking || q.phase == PhaseHeld) {
-		q.onAcquireAnswer(now, i, c, a)
+	if a.Outcome == Granted && (q.phase == PhaseAcquiring || q.phase == PhaseHeld) {
+		q.onAcquireResponse(now, i, c, a)
 		return
 	}
 	q.noteLeftover(i, a)
 	m.releaseDue = m.releaseDue && m.mayHold()
-	m.releaseAnswered = m.releaseAnswered || !m.mayHold()
+	m.releaseResponded = m.releaseResponded || !m.mayHold()
 	if q.phase == PhaseFailed {
 		m.outcome = a.Outcome
-		q.refusedCounter = max(q.refusedCounter, a.Token)
-		if q.servesOthers(0) {
+		q.rejectedCounter = max(q.rejectedCounter, a.Token)
+		if q.configMismatch(0) {
 			q.fail(now, FailureMismatch)
 		}
 	}
@@ -125,20 +125,20 @@ func (q *Quorum) Yield(now clock.Instant) {
 		if q.cfg.Bugs.has(BugNoYield) && m.vote == granted {
 			continue
 		}
-		if m.vote == granted || m.vote == pending || m.vote == unclear {
+		if m.vote == granted || m.vote == pending || m.vote == indeterminate {
 			m.queued = false
 		}
-		if !m.queued && !q.spare(i) {
+		if !m.queued && !q.skipsQueue(i) {
 			m.want = wantQueue
 			q.flush(now, i)
 		}
 	}
 }
 
-// spare reports whether a waiter stays out of store i's queue. It begins only in the quorum that
+// skipsQueue reports whether a waiter stays out of store i's queue. It begins only in the quorum that
 // all clients query first, as long as those stores work. Every other quorum overlaps that one, so
 // a free lock always yields at least one turn, after which checkLoneTurn joins the other queues.
-func (q *Quorum) spare(i int) bool {
+func (q *Quorum) skipsQueue(i int) bool {
 	var first Set
 	for n := 0; !q.cfg.Rule.Met(first); n++ {
 		j := q.identity.Ranking.At(n)
@@ -152,8 +152,8 @@ func (q *Quorum) spare(i int) bool {
 	return q.cfg.Request.Order == QuorumAtOnce && !first.Has(i) && q.members[i].lastAttempt == 0
 }
 
-// StandBack sets a new ticket for subsequent requests, which moves the lease to the back of the queue.
-func (q *Quorum) StandBack(ticket int64) {
+// MoveToBack sets a new ticket for subsequent requests, which moves the lease to the back of the queue.
+func (q *Quorum) MoveToBack(ticket int64) {
 	q.entry.ticket = ticket
 	for i := range q.members {
 		q.members[i].queued = false // the stored entry has the old ticket
@@ -169,34 +169,34 @@ func (q *Quorum) PollQueue(now clock.Instant, i int) {
 	}
 }
 
-// AskReady requests votes from the stores where it is our turn. counter is the highest counter
+// RequestReady requests votes from the stores where it is our turn. counter is the highest counter
 // that they reported. Requesting a token above it makes them all grant the same token, which then
 // needs no confirmation.
-func (q *Quorum) AskReady(now clock.Instant, ready Set, counter int64) {
-	q.phase, q.failure, q.turnsOnly = PhaseAsking, FailureNone, true
-	q.askedCount, q.start, q.maxToken, q.fillDue = 0, now, counter+1, false
+func (q *Quorum) RequestReady(now clock.Instant, ready Set, counter int64) {
+	q.phase, q.failure, q.turnsOnly = PhaseAcquiring, FailureNone, true
+	q.requestedCount, q.start, q.maxToken, q.backfillDue = 0, now, counter+1, false
 	for i := range q.members {
 		q.members[i].reset()
 	}
 	for i := range q.members {
 		if ready.Has(i) {
-			q.AskOne(now, i)
+			q.RequestOne(now, i)
 		}
 	}
 }
 
-// AskOne adds store i to an attempt started by AskReady, and reports whether that was possible.
-func (q *Quorum) AskOne(now clock.Instant, i int) bool {
-	joins := q.phase == PhaseAsking && q.turnsOnly && q.members[i].vote == notAsked
+// RequestOne adds store i to an attempt started by RequestReady, and reports whether that was possible.
+func (q *Quorum) RequestOne(now clock.Instant, i int) bool {
+	joins := q.phase == PhaseAcquiring && q.turnsOnly && q.members[i].vote == notRequested
 	if joins {
 		q.requestVote(now, i)
 	}
 	return joins
 }
 
-// AnswerLateTurn handles a turn that arrives after the lock was acquired. A repair adds the lease
+// HandleLateTurn handles a turn that arrives after the lock was acquired. A repair adds the lease
 // to that store and removes our entry.
-func (q *Quorum) AnswerLateTurn(now clock.Instant, i int) {
+func (q *Quorum) HandleLateTurn(now clock.Instant, i int) {
 	if i >= len(q.members) {
 		return // the turn is in a set from which the lease has moved
 	}
@@ -212,19 +212,19 @@ func (q *Quorum) staysQueued() bool {
 	return q.cfg.Queues && q.entry.ticket > 0 && (q.failure == FailureHeld || q.failure == FailureNoQuorum)
 }
 
-// refusedByFirst reports whether the first store to respond to the first attempt queued the lease.
+// rejectedByFirst reports whether the first store to respond to the first attempt queued the lease.
 // All clients use the same order, so querying the other stores would be pointless.
-func (q *Quorum) refusedByFirst(votes Set) bool {
+func (q *Quorum) rejectedByFirst(votes Set) bool {
 	return q.cfg.Queues && !q.turnsOnly && q.attempt == 1 && votes == 0 && q.order() < AllAtOnce &&
-		q.membersWhere(func(m *member) bool { return m.vote == refused && m.outcome == Contended }) != 0
+		q.membersWhere(func(m *member) bool { return m.vote == rejected && m.outcome == Contended }) != 0
 }
 
 // turnStalled reports whether the attempt on a free lock lacks a quorum because a store has failed and
 // the stores that could replace it are slow.
 func (q *Quorum) turnStalled() bool {
-	failed := q.membersWhere(func(m *member) bool { return m.vote == refused || m.vote == unclear })
+	failed := q.membersWhere(func(m *member) bool { return m.vote == rejected || m.vote == indeterminate })
 	due := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp })
-	return q.phase == PhaseAsking && q.turnsOnly && q.contended() == 0 && failed&^q.mayGrant() != 0 && !q.cfg.Rule.Met(q.mayGrant()|due)
+	return q.phase == PhaseAcquiring && q.turnsOnly && q.contended() == 0 && failed&^q.mayGrant() != 0 && !q.cfg.Rule.Met(q.mayGrant()|due)
 }
 
 // waitReason returns why the lease is still waiting, based on each store's last response rather

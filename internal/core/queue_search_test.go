@@ -119,16 +119,16 @@ type queueScope struct {
 
 // queueBudget limits the faults that may still happen in a run.
 type queueBudget struct {
-	Wake    int // lost notifications
-	Request int // lost requests
-	Answer  int // lost responses
-	Crash   int // clients that crash while they hold the lock or wait
+	Wake     int // lost notifications
+	Request  int // lost requests
+	Response int // lost responses
+	Crash    int // clients that crash while they hold the lock or wait
 }
 
 type queueCall struct {
 	seq      uint32
 	req      *core.Request
-	response *core.Answer
+	response *core.Response
 }
 
 type queueClient struct {
@@ -166,7 +166,7 @@ func (sc *queueScope) start() (*queueState, error) {
 		c := core.LeaseConfig{Wait: -1, BackoffMin: 10 * time.Millisecond, BackoffMax: time.Second, Seed: 1}
 		c.Config = core.Config{
 			Rule: core.Majority(nodes), Ranking: inOrder(nodes), Queues: true, Bugs: sc.bugs,
-			Within: queueTTL, CallLimit: limit, ReleaseLimit: 5 * limit, DriftFixed: 2 * time.Millisecond, DriftPPM: 10_000,
+			AttemptTimeout: queueTTL, CallLimit: limit, ReleaseLimit: 5 * limit, DriftFixed: 2 * time.Millisecond, DriftPPM: 10_000,
 			Request: core.Request{
 				Key: key, Mode: sc.modes[i], Order: sc.order, Set: 1, TTL: queueTTL, MaxTTL: queueTTL, Owner: core.Owner{ID: core.ID{byte(i + 1)}},
 			},
@@ -248,7 +248,7 @@ func (st *queueState) moves() (all []queueMove) {
 				}
 			default:
 				all = append(all, queueMove{"responds to", i, s})
-				if st.left.Answer > 0 && !c.crashed {
+				if st.left.Response > 0 && !c.crashed {
 					all = append(all, queueMove{"loses the response", i, s})
 				}
 			}
@@ -315,7 +315,7 @@ func (st *queueState) play(sc *queueScope, m queueMove) (*queueState, error) {
 	case "loses the request":
 		st.left.Request--
 	case "loses the response":
-		st.left.Answer--
+		st.left.Response--
 	case "releases":
 		c.acquired = true
 		return st, st.drive(sc, m.client, (*core.Lease).Release)
@@ -324,7 +324,7 @@ func (st *queueState) play(sc *queueScope, m queueMove) (*queueState, error) {
 		c.crashed = true
 		return st, nil
 	}
-	response, seq := core.Answer{Outcome: core.Unknown}, f.seq
+	response, seq := core.Response{Outcome: core.Unknown}, f.seq
 	if m.action == "responds to" {
 		response = *f.response
 	}
@@ -332,7 +332,7 @@ func (st *queueState) play(sc *queueScope, m queueMove) (*queueState, error) {
 	if c.crashed {
 		return st, nil
 	}
-	return st, st.drive(sc, m.client, func(l *core.Lease, now clock.Instant) { l.Answer(now, m.node, seq, response) })
+	return st, st.drive(sc, m.client, func(l *core.Lease, now clock.Instant) { l.OnResponse(now, m.node, seq, response) })
 }
 
 // deliver executes a request at its store, and sends the notifications.
@@ -346,7 +346,7 @@ func (st *queueState) deliver(sc *queueScope, i, s int) {
 	}
 	st.served[s]++
 	at := queueEpoch + st.served[s] + model.Time((time.Duration(st.now)+sc.skew[s])/time.Microsecond)
-	a, wakes := store.Carry(r, at)
+	a, wakes := store.ApplyWithWakes(r, at)
 	f.response = &a
 	for _, k := range wakes {
 		if k.Kind != core.WakeChanged {
@@ -409,6 +409,6 @@ func (st *queueState) hash() uint64 {
 	for _, k := range st.wakes {
 		b = binary.AppendVarint(append(b, byte(k.client), byte(k.node), byte(k.wake.Kind)), k.wake.Counter)
 	}
-	b = append(b, byte(st.left.Wake), byte(st.left.Request), byte(st.left.Answer), byte(st.left.Crash))
+	b = append(b, byte(st.left.Wake), byte(st.left.Request), byte(st.left.Response), byte(st.left.Crash))
 	return maphash.Bytes(seed, b)
 }

@@ -20,11 +20,11 @@ var queueScopes = []queueScope{
 	{name: "quorum at once", order: core.QuorumAtOnce, bound: time.Second},
 	{name: "quorum at once, lost notification", order: core.QuorumAtOnce, left: queueBudget{Wake: 1}, bound: 2 * time.Second},
 	{name: "quorum at once, lost request", order: core.QuorumAtOnce, left: queueBudget{Request: 1}, bound: 6 * time.Second},
-	{name: "quorum at once, lost response", order: core.QuorumAtOnce, left: queueBudget{Answer: 1}, bound: 6 * time.Second},
+	{name: "quorum at once, lost response", order: core.QuorumAtOnce, left: queueBudget{Response: 1}, bound: 6 * time.Second},
 	{name: "quorum at once, client crash", order: core.QuorumAtOnce, left: queueBudget{Crash: 1}, bound: 10 * time.Second},
 	{name: "in order, lost notification", left: queueBudget{Wake: 1}, bound: 2 * time.Second},
 	{name: "in order, lost request", left: queueBudget{Request: 1}, bound: 6 * time.Second},
-	{name: "in order, lost response", left: queueBudget{Answer: 1}, bound: 6 * time.Second},
+	{name: "in order, lost response", left: queueBudget{Response: 1}, bound: 6 * time.Second},
 	{name: "in order, client crash", left: queueBudget{Crash: 1}, bound: 10 * time.Second},
 }
 
@@ -84,16 +84,16 @@ var queueWalks = []queueScope{
 	{name: "first then rest", order: core.FirstThenRest, bound: time.Second},
 	{name: "quorum at once", order: core.QuorumAtOnce, bound: time.Second},
 	{name: "quorum at once, clock skew", order: core.QuorumAtOnce, bound: time.Second, skew: [nodes]time.Duration{0, time.Hour, -time.Hour}},
-	{name: "quorum at once, three clients, all faults", order: core.QuorumAtOnce, third: true, left: queueBudget{Crash: 1, Wake: 3, Request: 2, Answer: 2}, bound: 30 * time.Second},
+	{name: "quorum at once, three clients, all faults", order: core.QuorumAtOnce, third: true, left: queueBudget{Crash: 1, Wake: 3, Request: 2, Response: 2}, bound: 30 * time.Second},
 	{name: "clock skew", bound: time.Second, skew: [nodes]time.Duration{0, time.Hour, -time.Hour}},
 	{name: "lost notifications", left: queueBudget{Wake: 9}, bound: 12 * time.Second},
-	{name: "lost requests and responses", left: queueBudget{Request: 2, Answer: 2}, bound: 20 * time.Second},
+	{name: "lost requests and responses", left: queueBudget{Request: 2, Response: 2}, bound: 20 * time.Second},
 	{name: "client crash", left: queueBudget{Crash: 1, Wake: 1}, bound: 20 * time.Second},
-	{name: "all faults", left: queueBudget{Crash: 1, Wake: 3, Request: 2, Answer: 2}, bound: 30 * time.Second},
+	{name: "all faults", left: queueBudget{Crash: 1, Wake: 3, Request: 2, Response: 2}, bound: 30 * time.Second},
 	{name: "three clients", third: true, bound: time.Second},
-	{name: "three clients, all at once, all faults", order: core.AllAtOnce, third: true, left: queueBudget{Crash: 1, Wake: 3, Request: 2, Answer: 2}, bound: 30 * time.Second},
+	{name: "three clients, all at once, all faults", order: core.AllAtOnce, third: true, left: queueBudget{Crash: 1, Wake: 3, Request: 2, Response: 2}, bound: 30 * time.Second},
 	{name: "readers", modes: [waiters]core.Mode{core.Shared, core.Shared}, left: queueBudget{Wake: 1, Request: 1}, bound: 20 * time.Second},
-	{name: "a reader and a writer", modes: [waiters]core.Mode{core.Shared, core.Exclusive}, left: queueBudget{Wake: 1, Answer: 1}, bound: 20 * time.Second},
+	{name: "a reader and a writer", modes: [waiters]core.Mode{core.Shared, core.Exclusive}, left: queueBudget{Wake: 1, Response: 1}, bound: 20 * time.Second},
 }
 
 func TestQueueRandomWalks(t *testing.T) {

@@ -17,35 +17,35 @@ type Config struct {
 	Ranking Ranking
 	// Request is the template of every request: key, label, mode, kind, order, set,
 	// MaxTTL and the owner's ID. Its TTL is the one to acquire with.
-	Request      Request
-	Within       time.Duration // timeout of an attempt: the TTL, or less in a nested set
-	CallLimit    time.Duration // timeout of one call, including connection setup
-	ReleaseLimit time.Duration // timeout of a release, including retries
-	DriftPPM     int64         // maximum difference between clock rates, in parts per million
-	DriftFixed   time.Duration
-	Doubles      Set     // stores whose client may deliver a request twice
-	Nested       bool    // for a nested set: the outer lease rolls back and repairs
-	Composite    bool    // some member is a nested set, whose requests may arrive late
-	Queues       bool    // every store keeps a queue, and waiters use it
-	Bridge       *Bridge // set for the joint set of a membership change that the client follows
-	Bugs         Bugs
+	Request        Request
+	AttemptTimeout time.Duration // timeout of an attempt: the TTL, or less in a nested set
+	CallLimit      time.Duration // timeout of one call, including connection setup
+	ReleaseLimit   time.Duration // timeout of a release, including retries
+	DriftPPM       int64         // maximum difference between clock rates, in parts per million
+	DriftFixed     time.Duration
+	Doubles        Set     // stores whose client may deliver a request twice
+	Nested         bool    // for a nested set: the outer lease rolls back and repairs
+	Composite      bool    // some member is a nested set, whose requests may arrive late
+	Queues         bool    // every store keeps a queue, and waiters use it
+	Bridge         *Bridge // set for the joint set of a membership change that the client follows
+	Bugs           Bugs
 }
 
-// Machine is what a driver runs: a [Quorum], [Lease], [Refill] or [SetChange].
+// Machine is what a driver runs: a [Quorum], [Lease], [Recovery] or [SetChange].
 type Machine interface {
 	// Calls returns and clears the calls to send now.
 	Calls() []Call
 	// AppendCalls is like Calls but appends to calls.
 	AppendCalls(calls []Call) []Call
-	// Answer handles the result of a call.
-	Answer(now clock.Instant, store int, seq uint32, a Answer)
+	// OnResponse handles the result of a call.
+	OnResponse(now clock.Instant, store int, seq uint32, a Response)
 	// Wake handles the timers that are due.
 	Wake(now clock.Instant)
 	// Next returns when Wake is due, or Never.
 	Next() clock.Instant
 }
 
-// Call is one request to one store. Seq identifies it in [Machine.Answer].
+// Call is one request to one store. Seq identifies it in [Machine.OnResponse].
 type Call struct {
 	Store int
 	Seq   uint32
@@ -58,7 +58,7 @@ type Phase uint8
 // The phases.
 const (
 	PhaseIdle      Phase = iota
-	PhaseAsking          // an attempt is in progress, confirmation included
+	PhaseAcquiring       // an attempt is in progress, confirmation included
 	PhaseHeld            // a quorum confirmed the lease; whether it is still valid depends on the clock
 	PhaseFailed          // the attempt failed, and its rollback may be in progress
 	PhaseLost            // too few votes are left for a quorum; only Release sends again
@@ -81,43 +81,43 @@ const (
 // Quorum acquires, extends and releases one lock on a set of stores, for one owner. Small fields
 // are grouped to keep a held lease small; see [NewLeaseOf].
 type Quorum struct {
-	cfg          *Config // read-only, since leases may share it
-	identity     Identity
-	members      []member
-	scratch      *Scratch // nil between events if a driver lends it
-	seq          uint32   // of the last call
-	attempt      uint32   // the number of the last attempt, from 1
-	unhealthy    Set      // from [Latency]
-	probeDue     Set      // from [Latency]
-	blocking     Set      // stores that reported another holder, if that ended the last attempt
-	phase        Phase
-	failure      Failure
-	mode         Mode
-	kind         Kind
-	askedCount   uint8 // number of stores queried in this attempt
-	fillDue      bool  // the stores that the attempt did not need have yet to be queried
-	fillDeferred bool  // see Lease.DeferFill
-	turnsOnly    bool  // query only the stores where it is our turn
-	wanted       bool  // the key was recently contended
-	lateRequest  bool  // a request for a new vote of this attempt may still arrive
-	failedRounds uint8 // consecutive failed rounds before the current one; see extendLimit
+	cfg               *Config // read-only, since leases may share it
+	identity          Identity
+	members           []member
+	scratch           *Scratch // nil between events if a driver lends it
+	seq               uint32   // of the last call
+	attempt           uint32   // the number of the last attempt, from 1
+	unhealthy         Set      // from [Latency]
+	probeDue          Set      // from [Latency]
+	blocking          Set      // stores that reported another holder, if that ended the last attempt
+	phase             Phase
+	failure           Failure
+	mode              Mode
+	kind              Kind
+	requestedCount    uint8 // number of stores queried in this attempt
+	backfillDue       bool  // the stores that the attempt did not need have yet to be queried
+	backfillDeferred  bool  // see Lease.DeferBackfill
+	turnsOnly         bool  // query only the stores where it is our turn
+	recentlyContended bool  // the key was recently contended
+	lateRequest       bool  // a request for a new vote of this attempt may still arrive
+	failedRounds      uint8 // consecutive failed rounds before the current one; see extendLimit
 
 	previous Previous // how the previous lease ended
 
-	following bool // the client follows a membership change; see follow.go
-	position  Position
-	basis     Position // the position at which a quorum last confirmed the lease
+	following         bool // the client follows a membership change; see follow.go
+	position          Position
+	confirmedPosition Position // the position at which a quorum last confirmed the lease
 
-	start          clock.Instant // of the attempt, before its first request was sent
-	maxToken       int64         // highest token granted in the attempt; once held, the token of the votes: see raise
-	refusedCounter int64         // highest counter in a rejection; once held, the counter in the round's first rejected repair
-	until          clock.Instant // end of validity
-	ttl            time.Duration // last confirmed TTL, or initially the requested one
-	round          round
-	heldVotes      Set        // the votes of the lease when it was released
-	goneVotes      Set        // stores that reported no vote in response to the first release
-	promotion      *promotion // nil unless a promotion is in progress
-	entry          queueEntry // queue parameters for requests
+	start           clock.Instant // of the attempt, before its first request was sent
+	maxToken        int64         // highest token granted in the attempt; once held, the token of the votes: see raise
+	rejectedCounter int64         // highest counter in a rejection; once held, the counter in the round's first rejected repair
+	until           clock.Instant // end of validity
+	ttl             time.Duration // last confirmed TTL, or initially the requested one
+	round           round
+	heldVotes       Set        // the votes of the lease when it was released
+	goneVotes       Set        // stores that reported no vote in response to the first release
+	promotion       *promotion // nil unless a promotion is in progress
+	entry           queueEntry // queue parameters for requests
 }
 
 // round is one extension of all votes. Rounds of a lease never overlap.
@@ -172,18 +172,18 @@ func (q *Quorum) RoundState() (active, won bool) { return q.round.active, q.roun
 // Next returns when Wake is due, or Never.
 func (q *Quorum) Next() clock.Instant {
 	at := Never
-	if q.phase == PhaseAsking {
+	if q.phase == PhaseAcquiring {
 		at = q.deadline()
 	}
-	at = min(at, q.fillAt(), q.repeatAt())
+	at = min(at, q.backfillAt(), q.repeatAt())
 	for i := range q.members {
-		at = min(at, q.members[i].next(q.phase == PhaseAsking))
+		at = min(at, q.members[i].next(q.phase == PhaseAcquiring))
 	}
 	return at
 }
 
 // deadline returns the deadline of the whole attempt.
-func (q *Quorum) deadline() clock.Instant { return q.start.Add(q.cfg.Within) }
+func (q *Quorum) deadline() clock.Instant { return q.start.Add(q.cfg.AttemptTimeout) }
 
 // Begin starts the next attempt, without waiting for the rollback of the last one: the
 // new request replaces a release that was not sent yet.
@@ -203,8 +203,8 @@ func (q *Quorum) BeginAs(now clock.Instant, attempt uint32, floor int64) {
 }
 
 func (q *Quorum) begin(now clock.Instant) {
-	q.phase, q.failure, q.turnsOnly = PhaseAsking, FailureNone, false
-	q.askedCount, q.start, q.maxToken, q.fillDue = 0, now, 0, false
+	q.phase, q.failure, q.turnsOnly = PhaseAcquiring, FailureNone, false
+	q.requestedCount, q.start, q.maxToken, q.backfillDue = 0, now, 0, false
 	for i := range q.members {
 		q.members[i].reset()
 	}
@@ -213,13 +213,13 @@ func (q *Quorum) begin(now clock.Instant) {
 	}
 }
 
-// Answer handles the result of a call. It ignores calls that are not in flight.
-func (q *Quorum) Answer(now clock.Instant, store int, seq uint32, a Answer) {
+// OnResponse handles the result of a call. It ignores calls that are not in flight.
+func (q *Quorum) OnResponse(now clock.Instant, store int, seq uint32, a Response) {
 	m := &q.members[store]
 	if !m.busy || m.call.seq != seq {
 		return
 	}
-	if q.phase == PhaseAsking && now >= q.deadline() {
+	if q.phase == PhaseAcquiring && now >= q.deadline() {
 		q.advance(now) // first, because the response is too late to count
 	}
 	q.endCall(now, store, a)
@@ -228,7 +228,7 @@ func (q *Quorum) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 }
 
 // endCall records the result of the call that is in flight to a store.
-func (q *Quorum) endCall(now clock.Instant, store int, a Answer) {
+func (q *Quorum) endCall(now clock.Instant, store int, a Response) {
 	m := &q.members[store]
 	c := m.call
 	m.busy, m.timedOut = false, false
@@ -248,16 +248,16 @@ func (q *Quorum) endCall(now clock.Instant, store int, a Answer) {
 		}
 		switch {
 		case c.demotes:
-			q.onDemoteAnswer(now, store, c, a)
+			q.onDemoteResponse(now, store, c, a)
 		case c.wait == WaitQueue:
-			q.onQueueAnswer(now, store, c, a)
+			q.onQueueResponse(now, store, c, a)
 		default:
-			q.onAcquireAnswer(now, store, c, a)
+			q.onAcquireResponse(now, store, c, a)
 		}
 	case Extend:
-		q.onExtendAnswer(now, store, c, a)
+		q.onExtendResponse(now, store, c, a)
 	case Release:
-		q.onReleaseAnswer(now, store, a)
+		q.onReleaseResponse(now, store, a)
 	case ReadStep:
 		q.onReleasedStep(store, a)
 	}
@@ -270,7 +270,7 @@ func (q *Quorum) Wake(now clock.Instant) {
 	}
 	q.advance(now)
 	q.repeatFailedCalls(now)
-	q.fill(now)
+	q.backfill(now)
 	for i := range q.members {
 		q.flush(now, i)
 	}
@@ -279,8 +279,8 @@ func (q *Quorum) Wake(now clock.Instant) {
 // advance checks whether the attempt or the round in progress is decided.
 func (q *Quorum) advance(now clock.Instant) {
 	switch q.phase {
-	case PhaseAsking:
-		q.ask(now)
+	case PhaseAcquiring:
+		q.requestVotes(now)
 	case PhaseHeld:
 		q.checkRound(now)
 	}
@@ -315,7 +315,7 @@ func (q *Quorum) flush(now clock.Instant, i int) {
 		m.want = wantNothing
 	case m.want == wantRaise:
 		m.want = wantNothing
-		q.send(now, i, Extend, New, q.attempt, q.refusedCounter+raiseAhead)
+		q.send(now, i, Extend, New, q.attempt, q.rejectedCounter+raiseAhead)
 	case m.want == wantDemote:
 		m.want = wantNothing
 		m.expectLeftover()
@@ -334,7 +334,7 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 	limit := q.cfg.CallLimit
 	if verb == Release {
 		limit = min(limit, max(m.releaseUntil.Sub(now), time.Millisecond))
-	} else if q.phase == PhaseAsking {
+	} else if q.phase == PhaseAcquiring {
 		// The timeout is capped at the attempt's remaining time.
 		limit = max(min(limit, q.deadline().Sub(now)), 0)
 		m.giveUpAt = min(m.giveUpAt, now.Add(limit))
@@ -345,7 +345,7 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 	m.busy, m.timedOut = true, false
 	delay := q.hedgeAfter(i)
 	if verb == Acquire && kind == New {
-		delay = q.askNextAfter(i)
+		delay = q.requestNextAfter(i)
 	}
 	m.slow, m.hedgeAt = m.distant, now.Add(min(delay, limit))
 	m.call = call{seq: q.seq, verb: verb, kind: kind, attempt: attempt, round: q.round.n, floor: floor, sent: now, limit: now.Add(limit)}
@@ -356,7 +356,7 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 		m.lastAttempt = max(m.lastAttempt, attempt)
 	}
 	r := q.cfg.Request
-	r.Verb, r.Kind, r.Floor, r.Limit, r.Cut = verb, kind, floor, limit, limit != q.cfg.CallLimit
+	r.Verb, r.Kind, r.Floor, r.Limit, r.LimitDerived = verb, kind, floor, limit, limit != q.cfg.CallLimit
 	r.Key, r.Mode, r.TTL, r.Owner = q.identity.Key, q.mode, q.ttl, Owner{q.identity.ID, attempt}
 	r.Set = q.fingerprint(i)
 	if r.Wait = WaitNone; verb == Acquire && kind == New {

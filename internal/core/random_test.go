@@ -138,7 +138,7 @@ func (cl *simClient) acquire() {
 	}
 	n := len(sim.stores)
 	c := config(n, sim.bugs)
-	c.Request.TTL, c.Within, c.CallLimit, c.Doubles = 3*time.Second, 3*time.Second, 500*time.Millisecond, core.Full(n)
+	c.Request.TTL, c.AttemptTimeout, c.CallLimit, c.Doubles = 3*time.Second, 3*time.Second, 500*time.Millisecond, core.Full(n)
 	c.Request.Order = core.Order(sim.rng.IntN(3))
 	binary.BigEndian.PutUint64(c.Request.Owner.ID[:], sim.rng.Uint64())
 	cl.id, cl.after, cl.timer, cl.lost = c.Request.Owner.ID, sim.newest, 0, false
@@ -226,7 +226,9 @@ func (cl *simClient) handleNotice(n core.Notice) {
 func (cl *simClient) send(c core.Call) {
 	sim, lease := cl.sim, cl.lease
 	lost := func() bool { return sim.now < sim.quietAt && sim.chance(sim.loss) }
-	respond := func(a core.Answer) { cl.on(lease, func(now clock.Instant) { lease.Answer(now, c.Store, c.Seq, a) }) }
+	respond := func(a core.Response) {
+		cl.on(lease, func(now clock.Instant) { lease.OnResponse(now, c.Store, c.Seq, a) })
+	}
 	deliver := func() {
 		cl.inFlight++
 		sim.schedule(sim.delay(), func() {
@@ -246,7 +248,7 @@ func (cl *simClient) send(c core.Call) {
 	if sim.now < sim.quietAt && sim.chance(sim.duplicate) {
 		deliver()
 	}
-	sim.schedule(int64(float64(c.Req.Limit)/cl.rate), func() { respond(core.Answer{Outcome: core.Unknown}) })
+	sim.schedule(int64(float64(c.Req.Limit)/cl.rate), func() { respond(core.Response{Outcome: core.Unknown}) })
 }
 
 // finish checks that a lease that is done has left nothing behind, and starts the next one.

@@ -6,8 +6,8 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// RefillConfig is the configuration of a Refill.
-type RefillConfig struct {
+// RecoveryConfig is the configuration of a Recovery.
+type RecoveryConfig struct {
 	Rule      *Rule // of the set that the store is a direct member of
 	Store     int   // the store in quarantine
 	Request   Request
@@ -19,28 +19,28 @@ type RefillConfig struct {
 	Bugs   Bugs
 }
 
-// RefillStage is the state of a Refill.
-type RefillStage uint8
+// RecoveryStage is the state of a Recovery.
+type RecoveryStage uint8
 
 // The stages.
 const (
-	RefillChecking RefillStage = iota // querying the store itself
-	RefillResting                     // waiting for the quarantine to end, or for other stores
-	RefillReading                     // reading the other stores' high-water marks
-	RefillRaising
-	RefillRechecking // about to query the store again, because another client may be raising it
-	RefillDone
+	RecoveryChecking RecoveryStage = iota // querying the store itself
+	RecoveryWaiting                       // waiting for the quarantine to end, or for other stores
+	RecoveryReading                       // reading the other stores' high-water marks
+	RecoveryRaising
+	RecoveryRechecking // about to query the store again, because another client may be raising it
+	RecoveryDone
 )
 
-// refillPause is the retry interval of a Refill that cannot make progress.
-const refillPause = time.Second
+// recoveryPause is the retry interval of a Recovery that cannot make progress.
+const recoveryPause = time.Second
 
-// recheckPause is the initial delay before a Refill that finds another store voting checks whether
+// recheckPause is the initial delay before a Recovery that finds another store voting checks whether
 // another client is raising all stores. The delay doubles each time.
 const recheckPause = 25 * time.Millisecond
 
-// Refill ends the quarantine of a store that may have lost votes and counters. Once the store
-// reports that its quarantine period has elapsed, Refill reads the highest tokens of a quorum of
+// Recovery ends the quarantine of a store that may have lost votes and counters. Once the store
+// reports that its quarantine period has elapsed, Recovery reads the highest tokens of a quorum of
 // the other stores and raises the store just above them, or to the clock if that is higher. The
 // store therefore never grants a token below one that it confirmed and lost.
 //
@@ -48,201 +48,205 @@ const recheckPause = 25 * time.Millisecond
 // confirmed with a vote that the store granted before it lost its data.
 //
 // A new store looks like one that lost all its data. Some servers can prove that they granted no
-// vote that may still be held. If all responding stores prove this, Refill ends their quarantines
+// vote that may still be held. If all responding stores prove this, Recovery ends their quarantines
 // immediately. It does not if any store has a record of votes, because an unused server may be a
-// spare that replaced one that did vote. One Refill must raise all the stores, because the other
-// stores' Refills may find that some already vote.
+// spare that replaced one that did vote. One Recovery must raise all the stores, because the other
+// stores' Recoveries may find that some already vote.
 //
-// Any client may run a Refill, and concurrent Refills are safe: a raise identifies the quarantine
+// Any client may run a Recovery, and concurrent Recoveries are safe: a raise identifies the quarantine
 // that it ends, and the store rejects it in any other.
-type Refill struct {
-	cfg         RefillConfig
-	stage       RefillStage
-	calls       []Call
-	seq         uint32
-	wakeAt      clock.Instant
-	endsAt      clock.Instant      // end of the store's quarantine period
-	quarantines [MaxMembers]string // the quarantine that each store reported
-	raised      Set                // the stores that are raised
-	answered    Set                // responded in this stage, or timed out
-	voting      Set                // reported that they are not in quarantine
-	unused      Set                // reported that they are in quarantine and unused
-	read        Set                // reported their step
-	others      Set                // reported a configuration mismatch
-	over        Set                // reported that their quarantine period has elapsed
-	scanned     Set                // their counters need no further scan during this quarantine
-	step        int64
-	ceiling     int64         // the highest bound that was read during this quarantine
-	exact       bool          // the store supports ceilings
-	overdue     time.Duration // time since the quarantine period elapsed
-	stuckSince  clock.Instant
-	alone       bool
-	stuck       bool
-	quarantined bool
-	early       bool          // the store is unused, and its quarantine period has not elapsed
-	recheck     time.Duration // the last pause of RefillRechecking
+type Recovery struct {
+	cfg           RecoveryConfig
+	stage         RecoveryStage
+	calls         []Call
+	seq           uint32
+	wakeAt        clock.Instant
+	endsAt        clock.Instant      // end of the store's quarantine period
+	quarantines   [MaxMembers]string // the quarantine that each store reported
+	raised        Set                // the stores that are raised
+	responded     Set                // responded in this stage, or timed out
+	voting        Set                // reported that they are not in quarantine
+	unused        Set                // reported that they are in quarantine and unused
+	read          Set                // reported their step
+	others        Set                // reported a configuration mismatch
+	elapsed       Set                // reported that their quarantine period has elapsed
+	scanned       Set                // their counters need no further scan during this quarantine
+	step          int64
+	ceiling       int64         // the highest bound that was read during this quarantine
+	exact         bool          // the store supports ceilings
+	overdue       time.Duration // time since the quarantine period elapsed
+	stuckSince    clock.Instant
+	withoutQuorum bool
+	stuck         bool
+	quarantined   bool
+	early         bool          // the store is unused, and its quarantine period has not elapsed
+	recheck       time.Duration // the last pause of RecoveryRechecking
 }
 
-// NewRefill returns a Refill that has sent nothing yet.
-func NewRefill(cfg RefillConfig) *Refill { return &Refill{cfg: cfg, wakeAt: Never} }
+// NewRecovery returns a Recovery that has sent nothing yet.
+func NewRecovery(cfg RecoveryConfig) *Recovery { return &Recovery{cfg: cfg, wakeAt: Never} }
 
-// Stage returns the state of the refill.
-func (f *Refill) Stage() RefillStage { return f.stage }
+// Stage returns the state of the recovery.
+func (rc *Recovery) Stage() RecoveryStage { return rc.stage }
 
-// Alone reports whether the store was raised without a quorum of others, because none was
+// WithoutQuorum reports whether the store was raised without a quorum of others, because none was
 // possible or none responded in time. The order of tokens then depends on the servers' clocks.
-func (f *Refill) Alone() bool { return f.alone }
+func (rc *Recovery) WithoutQuorum() bool { return rc.withoutQuorum }
 
 // Stuck reports whether the store remains in quarantine because an unresponsive store could still
 // complete a quorum.
-func (f *Refill) Stuck() bool { return f.stuck }
+func (rc *Recovery) Stuck() bool { return rc.stuck }
 
 // Mismatched reports whether the store remains in quarantine because another store serves a different set.
-func (f *Refill) Mismatched() bool { return f.stage == RefillResting && f.others != 0 && !f.early }
+func (rc *Recovery) Mismatched() bool {
+	return rc.stage == RecoveryWaiting && rc.others != 0 && !rc.early
+}
 
 // Quarantined reports whether the store was found to be in quarantine.
-func (f *Refill) Quarantined() bool { return f.quarantined }
+func (rc *Recovery) Quarantined() bool { return rc.quarantined }
 
-// Left returns the minimum remaining time in quarantine, unless the set turns out to be unused.
-func (f *Refill) Left(now clock.Instant) time.Duration { return max(f.endsAt, f.wakeAt).Sub(now) }
+// Remaining returns the minimum remaining time in quarantine, unless the set turns out to be unused.
+func (rc *Recovery) Remaining(now clock.Instant) time.Duration {
+	return max(rc.endsAt, rc.wakeAt).Sub(now)
+}
 
 // Calls returns and clears the calls to send now.
-func (f *Refill) Calls() []Call { return f.AppendCalls(nil) }
+func (rc *Recovery) Calls() []Call { return rc.AppendCalls(nil) }
 
 // Next returns when Wake is due, or Never.
-func (f *Refill) Next() clock.Instant { return f.wakeAt }
+func (rc *Recovery) Next() clock.Instant { return rc.wakeAt }
 
 // Start checks whether the store is in quarantine.
-func (f *Refill) Start(now clock.Instant) {
-	f.startStage(now, RefillChecking)
-	f.voting, f.unused, f.read, f.others, f.over, f.step = 0, 0, 0, 0, 0, 0
-	f.send(f.cfg.Store, ReadStep, RaiseOrder{})
+func (rc *Recovery) Start(now clock.Instant) {
+	rc.startStage(now, RecoveryChecking)
+	rc.voting, rc.unused, rc.read, rc.others, rc.elapsed, rc.step = 0, 0, 0, 0, 0, 0
+	rc.send(rc.cfg.Store, ReadStep, RaiseRequest{})
 }
 
 // Wake handles the timers that are due.
-func (f *Refill) Wake(now clock.Instant) {
-	if now < f.wakeAt {
+func (rc *Recovery) Wake(now clock.Instant) {
+	if now < rc.wakeAt {
 		return
 	}
-	switch f.stage {
-	case RefillResting, RefillRechecking:
-		f.Start(now)
-	case RefillReading: // stop waiting for the remaining stores
-		f.answered = Full(f.cfg.Rule.N())
-		f.decide(now)
-	case RefillChecking:
-		if !f.quarantined {
-			f.finish() // no response, and no sign of a quarantine
+	switch rc.stage {
+	case RecoveryWaiting, RecoveryRechecking:
+		rc.Start(now)
+	case RecoveryReading: // stop waiting for the remaining stores
+		rc.responded = Full(rc.cfg.Rule.N())
+		rc.decide(now)
+	case RecoveryChecking:
+		if !rc.quarantined {
+			rc.finish() // no response, and no sign of a quarantine
 			return
 		}
-		f.pause(now, refillPause)
-	case RefillRaising:
-		f.pause(now, refillPause)
+		rc.pause(now, recoveryPause)
+	case RecoveryRaising:
+		rc.pause(now, recoveryPause)
 	}
 }
 
-// Answer handles the result of a call.
-func (f *Refill) Answer(now clock.Instant, store int, seq uint32, a Answer) {
-	if seq != f.seq || f.answered.Has(store) {
+// OnResponse handles the result of a call.
+func (rc *Recovery) OnResponse(now clock.Instant, store int, seq uint32, a Response) {
+	if seq != rc.seq || rc.responded.Has(store) {
 		return
 	}
-	f.answered = f.answered.With(store)
-	switch f.stage {
-	case RefillChecking:
-		f.onOwnAnswer(now, a)
-	case RefillReading:
-		f.onReading(now, store, a)
-	case RefillRaising:
+	rc.responded = rc.responded.With(store)
+	switch rc.stage {
+	case RecoveryChecking:
+		rc.onOwnResponse(now, a)
+	case RecoveryReading:
+		rc.onReading(now, store, a)
+	case RecoveryRaising:
 		switch {
 		case a.Outcome == NotHeld: // another client has already raised it
-			f.quarantined = f.quarantined && store != f.cfg.Store
+			rc.quarantined = rc.quarantined && store != rc.cfg.Store
 		case a.Outcome != Granted:
-			f.raised = f.raised.Without(store)
+			rc.raised = rc.raised.Without(store)
 		}
 		switch {
-		case f.raised&^f.answered != 0:
-		case f.raised.Has(f.cfg.Store):
-			f.finish()
+		case rc.raised&^rc.responded != 0:
+		case rc.raised.Has(rc.cfg.Store):
+			rc.finish()
 		default:
-			f.pause(now, refillPause)
+			rc.pause(now, recoveryPause)
 		}
 	}
 }
 
-func (f *Refill) onOwnAnswer(now clock.Instant, a Answer) {
+func (rc *Recovery) onOwnResponse(now clock.Instant, a Response) {
 	if a.Outcome == Granted {
-		f.quarantined = a.Step.Quarantine != ""
+		rc.quarantined = a.Step.Quarantine != ""
 	}
 	switch {
-	case a.Outcome != Granted && !f.quarantined:
-		f.finish() // no response, and no sign of a quarantine
+	case a.Outcome != Granted && !rc.quarantined:
+		rc.finish() // no response, and no sign of a quarantine
 	case a.Outcome != Granted:
-		f.pause(now, refillPause)
+		rc.pause(now, recoveryPause)
 	case a.Step.Quarantine == "":
-		f.finish()
+		rc.finish()
 	default:
-		f.endsAt = now.Add(max(a.Left, time.Millisecond))
-		f.early = !a.Step.Over && f.cfg.Unused && a.Step.Unused
-		if !a.Step.Over && !f.early && !f.cfg.Bugs.has(BugEarlyStepRead) {
-			f.pause(now, f.endsAt.Sub(now))
+		rc.endsAt = now.Add(max(a.Left, time.Millisecond))
+		rc.early = !a.Step.Over && rc.cfg.Unused && a.Step.Unused
+		if !a.Step.Over && !rc.early && !rc.cfg.Bugs.has(BugEarlyStepRead) {
+			rc.pause(now, rc.endsAt.Sub(now))
 			return
 		}
-		f.readOthers(now, a)
+		rc.readOthers(now, a)
 	}
 }
 
 // readOthers reads the other stores. own is the response of the store in quarantine.
-func (f *Refill) readOthers(now clock.Instant, own Answer) {
-	if f.quarantines[f.cfg.Store] != own.Step.Quarantine {
+func (rc *Recovery) readOthers(now clock.Instant, own Response) {
+	if rc.quarantines[rc.cfg.Store] != own.Step.Quarantine {
 		// The counters that the store still has stay in force, so they need no scan.
-		f.stuck, f.ceiling, f.scanned = false, 0, Set(0).With(f.cfg.Store)
+		rc.stuck, rc.ceiling, rc.scanned = false, 0, Set(0).With(rc.cfg.Store)
 	}
-	f.overdue, f.exact = own.Step.Overdue, own.Step.Clock > 0
-	f.startStage(now, RefillReading)
-	if f.exact && !f.early {
-		f.wakeAt = f.wakeAt.Add(f.cfg.ScanLimit)
+	rc.overdue, rc.exact = own.Step.Overdue, own.Step.Clock > 0
+	rc.startStage(now, RecoveryReading)
+	if rc.exact && !rc.early {
+		rc.wakeAt = rc.wakeAt.Add(rc.cfg.ScanLimit)
 	}
-	for i := range f.cfg.Rule.N() {
-		if i != f.cfg.Store {
-			f.send(i, ReadStep, RaiseOrder{})
+	for i := range rc.cfg.Rule.N() {
+		if i != rc.cfg.Store {
+			rc.send(i, ReadStep, RaiseRequest{})
 		}
 	}
-	f.answered = f.answered.With(f.cfg.Store)
-	f.onReading(now, f.cfg.Store, own)
+	rc.responded = rc.responded.With(rc.cfg.Store)
+	rc.onReading(now, rc.cfg.Store, own)
 }
 
-func (f *Refill) onReading(now clock.Instant, store int, a Answer) {
+func (rc *Recovery) onReading(now clock.Instant, store int, a Response) {
 	if a.Outcome == Granted {
-		f.read = f.read.With(store)
-		f.step = max(f.step, a.Step.Step)
-		f.noteBound(store, a.Step)
+		rc.read = rc.read.With(store)
+		rc.step = max(rc.step, a.Step.Step)
+		rc.noteBound(store, a.Step)
 		if a.Step.Over {
-			f.over = f.over.With(store)
+			rc.elapsed = rc.elapsed.With(store)
 		}
-		f.quarantines[store] = a.Step.Quarantine
+		rc.quarantines[store] = a.Step.Quarantine
 		switch {
 		case a.Step.Quarantine == "":
-			f.voting = f.voting.With(store)
+			rc.voting = rc.voting.With(store)
 		case a.Step.Unused:
-			f.unused = f.unused.With(store)
+			rc.unused = rc.unused.With(store)
 		}
 	} else if a.Outcome == Mismatch {
-		f.others = f.others.With(store)
+		rc.others = rc.others.With(store)
 	}
-	f.decide(now)
+	rc.decide(now)
 }
 
 // noteBound includes a store's tokens in the ceiling. One scan per store and quarantine is
 // enough, because tokens that are confirmed later do not depend on a lost vote.
-func (f *Refill) noteBound(store int, s StepReading) {
+func (rc *Recovery) noteBound(store int, s StepReading) {
 	switch {
-	case !f.exact:
-	case f.scanned.Has(store), f.early:
-		f.ceiling = max(f.ceiling, s.Floor())
+	case !rc.exact:
+	case rc.scanned.Has(store), rc.early:
+		rc.ceiling = max(rc.ceiling, s.Floor())
 	default:
-		f.ceiling = max(f.ceiling, s.DistinctBound())
+		rc.ceiling = max(rc.ceiling, s.DistinctBound())
 		if s.Ceiling > 0 && s.Clock > 0 { // a nested set has no clock, and no record to read without a scan
-			f.scanned = f.scanned.With(store)
+			rc.scanned = rc.scanned.With(store)
 		}
 	}
 }
@@ -250,18 +254,18 @@ func (f *Refill) noteBound(store int, s StepReading) {
 // decideUnused ends the quarantines of all stores if they prove that the set is new. Otherwise it
 // schedules another check, because another client may be about to end them or an unresponsive
 // store may return.
-func (f *Refill) decideUnused(now clock.Instant) {
-	used := (f.read != f.unused || f.others != 0) && !f.cfg.Bugs.has(BugUsedElsewhere) // a store may remember votes
+func (rc *Recovery) decideUnused(now clock.Instant) {
+	used := (rc.read != rc.unused || rc.others != 0) && !rc.cfg.Bugs.has(BugUsedElsewhere) // a store may remember votes
 	switch {
-	case used && f.recheck < refillPause/4:
-		f.recheck = max(2*f.recheck, recheckPause)
-		f.startStage(now, RefillRechecking)
-		f.wakeAt = now.Add(f.recheck)
-	case !used && f.answered != Full(f.cfg.Rule.N()):
-	case !used && f.cfg.Rule.Met(f.unused):
-		f.raise(now, f.unused, RaiseOrder{Step: f.step, Alone: true, Unused: true})
+	case used && rc.recheck < recoveryPause/4:
+		rc.recheck = max(2*rc.recheck, recheckPause)
+		rc.startStage(now, RecoveryRechecking)
+		rc.wakeAt = now.Add(rc.recheck)
+	case !used && rc.responded != Full(rc.cfg.Rule.N()):
+	case !used && rc.cfg.Rule.Met(rc.unused):
+		rc.raise(now, rc.unused, RaiseRequest{Step: rc.step, Alone: true, Unused: true})
 	default:
-		f.pause(now, min(f.endsAt.Sub(now), refillPause))
+		rc.pause(now, min(rc.endsAt.Sub(now), recoveryPause))
 	}
 }
 
@@ -269,83 +273,83 @@ func (f *Refill) decideUnused(now clock.Instant) {
 // It waits for an unresponsive store that could complete a quorum, because that store may know
 // higher tokens. The wait is limited to another MaxTTL; otherwise a permanently failed store would
 // block all locks until an operator intervened.
-func (f *Refill) decide(now clock.Instant) {
-	if f.early {
-		f.decideUnused(now)
+func (rc *Recovery) decide(now clock.Instant) {
+	if rc.early {
+		rc.decideUnused(now)
 		return
 	}
-	rule := f.cfg.Rule
-	all := f.answered == Full(rule.N())
-	silent := Full(rule.N()).Without(f.cfg.Store) &^ f.read
-	stores, order := Set(0).With(f.cfg.Store), RaiseOrder{Step: f.step}
+	rule := rc.cfg.Rule
+	all := rc.responded == Full(rule.N())
+	silent := Full(rule.N()).Without(rc.cfg.Store) &^ rc.read
+	stores, order := Set(0).With(rc.cfg.Store), RaiseRequest{Step: rc.step}
 	switch {
-	case rule.Met(f.voting):
+	case rule.Met(rc.voting):
 	case !all:
 		return
-	case f.others != 0:
+	case rc.others != 0:
 		// A store is configured for a different set, whose clients may hold locks. Either the list of stores was
 		// extended without a membership change, or a change has retired this set. The store that lost
 		// its data must not complete a quorum for it.
-		f.pause(now, refillPause)
+		rc.pause(now, recoveryPause)
 		return
-	case rule.Met(f.voting|silent) && !f.waitedEnough(now):
-		f.pause(now, refillPause)
+	case rule.Met(rc.voting|silent) && !rc.waitedEnough(now):
+		rc.pause(now, recoveryPause)
 		return
-	case f.step == 0 && !rule.Met(f.voting|silent):
+	case rc.step == 0 && !rule.Met(rc.voting|silent):
 		// All stores that respond are empty, and they leave quarantine together. If one left
 		// first, the others would mistake it for a used store and wait for unresponsive ones.
-		if silent != 0 && rule.Met(f.read) && !rule.Met(f.voting|f.over) {
-			f.pause(now, refillPause)
+		if silent != 0 && rule.Met(rc.read) && !rule.Met(rc.voting|rc.elapsed) {
+			rc.pause(now, recoveryPause)
 			return
 		}
-		stores, order.Alone = stores|f.over, true
+		stores, order.Alone = stores|rc.elapsed, true
 	default:
 		order.Alone = true
 	}
-	f.alone, f.stuck = order.Alone, false
-	f.raise(now, stores, order)
+	rc.withoutQuorum, rc.stuck = order.Alone, false
+	rc.raise(now, stores, order)
 }
 
 // raise ends the quarantines that the given stores reported.
-func (f *Refill) raise(now clock.Instant, stores Set, order RaiseOrder) {
-	f.startStage(now, RefillRaising)
-	f.raised = stores
-	for i := range f.cfg.Rule.N() {
+func (rc *Recovery) raise(now clock.Instant, stores Set, order RaiseRequest) {
+	rc.startStage(now, RecoveryRaising)
+	rc.raised = stores
+	for i := range rc.cfg.Rule.N() {
 		if stores.Has(i) {
-			order.Quarantine, order.Ceiling = f.quarantines[i], f.ceiling
-			f.send(i, Raise, order)
+			order.Quarantine, order.Ceiling = rc.quarantines[i], rc.ceiling
+			rc.send(i, Raise, order)
 		}
 	}
 }
 
 // waitedEnough reports whether the wait for unresponsive stores has timed out. If the store
 // reports when its quarantine period elapsed, a newly started process need not repeat the wait.
-func (f *Refill) waitedEnough(now clock.Instant) bool {
-	if !f.stuck {
-		f.stuck, f.stuckSince = true, now
+func (rc *Recovery) waitedEnough(now clock.Instant) bool {
+	if !rc.stuck {
+		rc.stuck, rc.stuckSince = true, now
 	}
-	return max(f.overdue, now.Sub(f.stuckSince)) >= f.cfg.Request.MaxTTL
+	return max(rc.overdue, now.Sub(rc.stuckSince)) >= rc.cfg.Request.MaxTTL
 }
 
-func (f *Refill) finish() { f.stage, f.wakeAt = RefillDone, Never }
+func (rc *Recovery) finish() { rc.stage, rc.wakeAt = RecoveryDone, Never }
 
 // startStage begins a stage and sets its timeout. Responses to earlier stages are ignored from now on.
-func (f *Refill) startStage(now clock.Instant, stage RefillStage) {
-	f.stage, f.answered, f.wakeAt = stage, 0, now.Add(f.cfg.CallLimit)
-	f.seq++
+func (rc *Recovery) startStage(now clock.Instant, stage RecoveryStage) {
+	rc.stage, rc.responded, rc.wakeAt = stage, 0, now.Add(rc.cfg.CallLimit)
+	rc.seq++
 }
 
-func (f *Refill) pause(now clock.Instant, d time.Duration) {
-	f.stage, f.wakeAt = RefillResting, now.Add(d)
+func (rc *Recovery) pause(now clock.Instant, d time.Duration) {
+	rc.stage, rc.wakeAt = RecoveryWaiting, now.Add(d)
 }
 
-func (f *Refill) send(store int, verb Verb, order RaiseOrder) {
-	r := f.cfg.Request
-	r.Verb, r.Limit, r.Raise = verb, f.cfg.CallLimit, order
-	if f.stage == RefillReading && f.exact && !f.early && !f.scanned.Has(store) {
-		r.withScan(f.cfg.ScanLimit)
+func (rc *Recovery) send(store int, verb Verb, order RaiseRequest) {
+	r := rc.cfg.Request
+	r.Verb, r.Limit, r.Raise = verb, rc.cfg.CallLimit, order
+	if rc.stage == RecoveryReading && rc.exact && !rc.early && !rc.scanned.Has(store) {
+		r.withScan(rc.cfg.ScanLimit)
 	}
-	f.calls = append(f.calls, Call{Store: store, Seq: f.seq, Req: r})
+	rc.calls = append(rc.calls, Call{Store: store, Seq: rc.seq, Req: r})
 }
 
 // ScanLimit is how long production clients let a store scan its counters. It bounds both the

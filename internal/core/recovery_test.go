@@ -9,12 +9,12 @@ import (
 )
 
 // TestRefillWaitsForAnUnresponsiveStore recovers store 0 of three while store 2 is unresponsive. Store 0
-// does not report Overdue, so the wait of MaxTTL starts when the Refill first sees that the
+// does not report Overdue, so the wait of MaxTTL starts when the Recovery first sees that the
 // quarantine period has elapsed, and starts over after another restart.
 func TestRefillWaitsForAnUnresponsiveStore(t *testing.T) {
-	f := core.NewRefill(core.RefillConfig{Rule: core.Majority(3), CallLimit: time.Second, Request: core.Request{MaxTTL: time.Minute}})
-	step := func(quarantine string) core.Answer {
-		return core.Answer{Outcome: core.Granted, Step: core.StepReading{Step: 7, Quarantine: quarantine, Over: quarantine != ""}}
+	f := core.NewRecovery(core.RecoveryConfig{Rule: core.Majority(3), CallLimit: time.Second, Request: core.Request{MaxTTL: time.Minute}})
+	step := func(quarantine string) core.Response {
+		return core.Response{Outcome: core.Granted, Step: core.StepReading{Step: 7, Quarantine: quarantine, Over: quarantine != ""}}
 	}
 	f.Start(0)
 	for now := clock.Instant(0); ; now = f.Next() {
@@ -27,16 +27,16 @@ func TestRefillWaitsForAnUnresponsiveStore(t *testing.T) {
 			for _, c := range calls {
 				switch {
 				case c.Req.Verb == core.Raise:
-					if !f.Alone() || c.Req.Raise.Quarantine != "second" || now != clock.Instant(90*time.Second) {
+					if !f.WithoutQuorum() || c.Req.Raise.Quarantine != "second" || now != clock.Instant(90*time.Second) {
 						t.Errorf("after %v: %+v", time.Duration(now), c.Req.Raise)
 					}
 					return
 				case c.Store == 0:
-					f.Answer(now, 0, c.Seq, step(quarantine))
+					f.OnResponse(now, 0, c.Seq, step(quarantine))
 				case c.Store == 1:
-					f.Answer(now, 1, c.Seq, step(""))
+					f.OnResponse(now, 1, c.Seq, step(""))
 				default:
-					f.Answer(now, 2, c.Seq, core.Answer{Outcome: core.Unknown})
+					f.OnResponse(now, 2, c.Seq, core.Response{Outcome: core.Unknown})
 				}
 			}
 		}
@@ -51,7 +51,7 @@ func TestRefillWaitsForAnUnresponsiveStore(t *testing.T) {
 func TestRefillOfAnUnusedSpare(t *testing.T) {
 	const end = clock.Instant(time.Minute)
 	for _, bugs := range []core.Bugs{0, core.BugUsedElsewhere} {
-		f := core.NewRefill(core.RefillConfig{
+		f := core.NewRecovery(core.RecoveryConfig{
 			Rule: core.Majority(3), CallLimit: time.Second, Request: core.Request{MaxTTL: time.Minute}, Unused: true, Bugs: bugs,
 		})
 		f.Start(0)
@@ -60,7 +60,7 @@ func TestRefillOfAnUnusedSpare(t *testing.T) {
 			f.Wake(now)
 			for calls := f.Calls(); len(calls) > 0; calls = f.Calls() {
 				for _, c := range calls {
-					a := core.Answer{Outcome: core.Granted, Step: core.StepReading{Step: 7}}
+					a := core.Response{Outcome: core.Granted, Step: core.StepReading{Step: 7}}
 					switch {
 					case c.Req.Verb == core.Raise:
 						raised = now
@@ -70,7 +70,7 @@ func TestRefillOfAnUnusedSpare(t *testing.T) {
 					case c.Store == 1:
 						a.Step = core.StepReading{Quarantine: "r", Unused: true}
 					}
-					f.Answer(now, c.Store, c.Seq, a)
+					f.OnResponse(now, c.Store, c.Seq, a)
 				}
 			}
 		}

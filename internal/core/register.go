@@ -28,8 +28,8 @@ type ValueCall struct {
 	Old, Put Value
 }
 
-// ValueAnswer is a store's value after a [ValueCall].
-type ValueAnswer struct {
+// ValueResponse is a store's value after a [ValueCall].
+type ValueResponse struct {
 	Value
 	Complete bool // the store has every value that it ever acknowledged
 }
@@ -56,11 +56,11 @@ type Register struct {
 	seq    uint32
 	stage  RegisterStage
 
-	readsOn bool // see ReadOn
+	readUntilSettled bool // see ReadUntilSettled
 }
 
 type registerCell struct {
-	ValueAnswer
+	ValueResponse
 	known, busy, failed bool
 }
 
@@ -113,9 +113,9 @@ func (r *Register) Waiting() bool {
 	return false
 }
 
-// Answer handles the response of a store.
-func (r *Register) Answer(store int, a ValueAnswer) {
-	r.cells[store] = registerCell{ValueAnswer: a, known: true}
+// OnResponse handles the response of a store.
+func (r *Register) OnResponse(store int, a ValueResponse) {
+	r.cells[store] = registerCell{ValueResponse: a, known: true}
 	if r.stage != RegisterActive {
 		return
 	}
@@ -126,7 +126,7 @@ func (r *Register) Answer(store int, a ValueAnswer) {
 	if a.Compare(r.newest.Version) > 0 && !r.wrote(a.Version) {
 		r.newest = a.Value
 		if r.target != (Value{}) {
-			r.aim()
+			r.chooseTarget()
 		}
 	}
 	if r.token == 0 {
@@ -134,7 +134,7 @@ func (r *Register) Answer(store int, a ValueAnswer) {
 		return
 	}
 	if r.target == (Value{}) && r.quorum(r.counts) {
-		r.aim()
+		r.chooseTarget()
 	}
 	if r.target != (Value{}) && r.quorum(func(i int) bool { return r.counts(i) && r.cells[i].Version == r.target.Version }) {
 		r.stage, r.newest = RegisterDone, r.target
@@ -155,14 +155,14 @@ func (r *Register) Fail(store int) {
 	}
 }
 
-// ReadOn makes a read without a lease continue until a quorum has the newest value or all stores
+// ReadUntilSettled makes a read without a lease continue until a quorum has the newest value or all stores
 // have responded. Otherwise the value could appear unsettled because stores that lack it responded
 // first.
-func (r *Register) ReadOn() { r.readsOn = true }
+func (r *Register) ReadUntilSettled() { r.readUntilSettled = true }
 
 // checkRead ends a read without a lease if enough stores have responded.
 func (r *Register) checkRead() {
-	if r.stage == RegisterActive && r.quorum(r.counts) && (!r.readsOn || r.Settled() || !r.Waiting()) {
+	if r.stage == RegisterActive && r.quorum(r.counts) && (!r.readUntilSettled || r.Settled() || !r.Waiting()) {
 		r.stage = RegisterDone
 	}
 }
@@ -170,8 +170,8 @@ func (r *Register) checkRead() {
 // counts reports whether a store's response counts towards a quorum.
 func (r *Register) counts(i int) bool { return r.cells[i].known && r.cells[i].Complete }
 
-// aim chooses the value that a quorum must have: newer than all that were found.
-func (r *Register) aim() {
+// chooseTarget chooses the value that a quorum must have: newer than all that were found.
+func (r *Register) chooseTarget() {
 	if r.newest.Token == r.token {
 		r.seq = max(r.seq, r.newest.Seq)
 	}

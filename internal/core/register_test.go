@@ -242,7 +242,7 @@ func (st *registerState) holderMoves(k int, add func(string, func(*registerState
 			s.swap(q, n.mutant)
 			before := h.stage
 			complete := s.complete || n.mutant == "incomplete stores count"
-			h.Answer(i, ValueAnswer{s.value, complete})
+			h.OnResponse(i, ValueResponse{s.value, complete})
 			h.send()
 			n.checkResult(k, before)
 		})
@@ -432,7 +432,7 @@ func TestWriteIgnoresItsOwnEarlierVersions(t *testing.T) {
 		if stores[c.Store] == c.Old {
 			stores[c.Store] = c.Put
 		}
-		r.Answer(c.Store, ValueAnswer{Value: stores[c.Store], Complete: true})
+		r.OnResponse(c.Store, ValueResponse{Value: stores[c.Store], Complete: true})
 		queue = append(queue[1:], r.Calls()...)
 	}
 	if got := r.Value(); got.Text != "new" || !majority(func(i int) bool { return stores[i] == got }) {

@@ -33,7 +33,7 @@ func (q *Quorum) Release(now clock.Instant) {
 	q.awaitLongCalls(now)
 	for i := range q.members {
 		q.members[i].want = wantNothing
-		q.members[i].releaseAnswered, q.members[i].releaseFailed = false, false
+		q.members[i].releaseResponded, q.members[i].releaseFailed = false, false
 	}
 	q.releaseAll(now)
 }
@@ -58,8 +58,8 @@ func (q *Quorum) releaseAll(now clock.Instant) {
 	}
 }
 
-// onReleaseAnswer handles the response to a Release.
-func (q *Quorum) onReleaseAnswer(now clock.Instant, i int, a Answer) {
+// onReleaseResponse handles the response to a Release.
+func (q *Quorum) onReleaseResponse(now clock.Instant, i int, a Response) {
 	m := &q.members[i]
 	if q.phase == PhaseReleasing { // a rollback does not change the outcome of its attempt
 		m.outcome, m.outcomeOfRelease = a.Outcome, true
@@ -77,9 +77,9 @@ func (q *Quorum) onReleaseAnswer(now clock.Instant, i int, a Answer) {
 		// No later request can have left state there, because only one call per store is in
 		// flight. If an earlier request may still arrive, the release left a tombstone.
 		m.contacted, m.clean, m.mayArriveLate = false, true, false
-		m.releaseDue, m.releaseAnswered = false, true
+		m.releaseDue, m.releaseResponded = false, true
 	default:
-		m.releaseAnswered = m.releaseAnswered || a.Enough
+		m.releaseResponded = m.releaseResponded || a.QuorumReleased
 		if m.releaseDue {
 			m.retryRelease(now)
 		}
@@ -92,7 +92,7 @@ const closeGrace = time.Second
 
 // shortenReleaseDeadline limits pending releases to closeGrace if a quorum has responded.
 func (q *Quorum) shortenReleaseDeadline(now clock.Instant) {
-	if answered, _, _ := q.ReleaseState(); !q.cfg.Rule.Met(answered) {
+	if responded, _, _ := q.ReleaseState(); !q.cfg.Rule.Met(responded) {
 		return
 	}
 	for i := range q.members {
@@ -104,7 +104,7 @@ func (q *Quorum) shortenReleaseDeadline(now clock.Instant) {
 
 // onReleasedStep handles the ReadStep response of a store whose vote was missing. A store in
 // quarantine has admitted no other client since it lost the vote.
-func (q *Quorum) onReleasedStep(i int, a Answer) {
+func (q *Quorum) onReleasedStep(i int, a Response) {
 	if a.Step.Quarantine != "" {
 		q.goneVotes = q.goneVotes.Without(i)
 	}
@@ -120,13 +120,13 @@ func (q *Quorum) LostBeforeRelease() bool {
 // have no state for this owner. decided means that the caller of Release can stop waiting: every
 // store has responded or failed once, or a quorum has responded and only unhealthy or slow stores
 // remain. quiet means that nothing more will be sent or awaited.
-func (q *Quorum) ReleaseState() (answered Set, decided, quiet bool) {
+func (q *Quorum) ReleaseState() (responded Set, decided, quiet bool) {
 	var open, late Set
 	quiet = true
 	for i := range q.members {
 		m := &q.members[i]
-		if !m.contacted && !m.releaseDue || m.releaseAnswered || m.contacted && !m.mayHold() {
-			answered = answered.With(i)
+		if !m.contacted && !m.releaseDue || m.releaseResponded || m.contacted && !m.mayHold() {
+			responded = responded.With(i)
 		} else if !m.releaseFailed {
 			open = open.With(i)
 			if m.slow || q.unhealthy.Has(i) {
@@ -140,8 +140,8 @@ func (q *Quorum) ReleaseState() (answered Set, decided, quiet bool) {
 			quiet = false
 		}
 	}
-	decided = open == 0 || open == late && q.cfg.Rule.Met(answered)
-	return answered, decided, quiet
+	decided = open == 0 || open == late && q.cfg.Rule.Met(responded)
+	return responded, decided, quiet
 }
 
 // Unreleased returns the stores that could not be released within ReleaseLimit.

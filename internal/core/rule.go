@@ -74,9 +74,9 @@ func (r *Rule) Split() (a, b Set, ok bool) {
 	return 0, 0, false
 }
 
-// Shrinks returns a quorum and a superset of it that is not a quorum, if any exist. Strategies
+// NonMonotonic returns a quorum and a superset of it that is not a quorum, if any exist. Strategies
 // must be monotonic: an additional vote must never cause a lock to be lost.
-func (r *Rule) Shrinks() (small, large Set, ok bool) {
+func (r *Rule) NonMonotonic() (small, large Set, ok bool) {
 	for s := Set(0); s <= Full(r.n); s++ {
 		if !r.Met(s) {
 			continue

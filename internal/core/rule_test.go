@@ -36,9 +36,9 @@ func TestHalfOfTheStoresIsNotAQuorum(t *testing.T) {
 						case c.Req.Verb == core.Release:
 							released = released.With(c.Store)
 						case c.Store < grants:
-							q.Answer(0, c.Store, c.Seq, core.Answer{Outcome: core.Granted, Token: 1})
+							q.OnResponse(0, c.Store, c.Seq, core.Response{Outcome: core.Granted, Token: 1})
 						default:
-							q.Answer(0, c.Store, c.Seq, core.Answer{Outcome: core.Undelivered})
+							q.OnResponse(0, c.Store, c.Seq, core.Response{Outcome: core.Undelivered})
 						}
 					}
 				}
@@ -95,7 +95,7 @@ func TestShrinksFindsNonMonotonicRules(t *testing.T) {
 		{"not the last", func(s core.Set) bool { return !s.Has(4) }, true},
 		{"always", func(core.Set) bool { return true }, false},
 	} {
-		small, large, bad := core.Tabulate(5, tc.met).Shrinks()
+		small, large, bad := core.Tabulate(5, tc.met).NonMonotonic()
 		if bad != tc.bad {
 			t.Errorf("%s: shrinks %v, want %v", tc.name, bad, tc.bad)
 		}

@@ -15,13 +15,13 @@ const maxSpare = 128
 
 // Borrow lends r to l for one event, until [Lease.Return]. It reports whether l was idle, in which
 // case l has discarded its [Latency] and the driver must set it again.
-func (l *Lease) Borrow(r *Scratch) (rested bool) { return l.q.borrow(r) }
+func (l *Lease) Borrow(r *Scratch) (wasIdle bool) { return l.q.borrow(r) }
 
 // Return ends the loan and returns the calls to make now. They are part of the Scratch, so
 // they are valid until it is lent again.
 func (l *Lease) Return() []Call { return l.q.returnScratch() }
 
-func (q *Quorum) borrow(r *Scratch) (rested bool) {
+func (q *Quorum) borrow(r *Scratch) (wasIdle bool) {
 	q.scratch = r
 	if q.members[0].inFlight != nil {
 		return false
@@ -88,8 +88,8 @@ func (l *Lease) AppendNotices(notices []Notice) []Notice {
 }
 
 // AppendCalls is like Calls but appends to calls.
-func (f *Refill) AppendCalls(calls []Call) []Call {
-	calls = append(calls, f.calls...)
-	f.calls = f.calls[:0]
+func (rc *Recovery) AppendCalls(calls []Call) []Call {
+	calls = append(calls, rc.calls...)
+	rc.calls = rc.calls[:0]
 	return calls
 }

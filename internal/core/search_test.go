@@ -75,7 +75,7 @@ func (st *state) checkCleanup(sc *scope) error {
 		c := &st.clients[i]
 		phase := c.q.Phase()
 		_, _, released := c.q.ReleaseState()
-		if !c.started || !released || phase == core.PhaseAsking || phase == core.PhaseLost {
+		if !c.started || !released || phase == core.PhaseAcquiring || phase == core.PhaseLost {
 			continue
 		}
 		if active, _ := c.q.RoundState(); active {
@@ -145,7 +145,7 @@ type budget struct {
 
 type node struct {
 	rec     *model.Record
-	name    *model.Name
+	name    *model.KeyState
 	touched bool
 	hash    uint64
 }
@@ -155,7 +155,7 @@ type pendingCall struct {
 	seq      uint32
 	sent     clock.Instant
 	req      *core.Request
-	response *core.Answer // nil until the request was delivered
+	response *core.Response // nil until the request was delivered
 }
 
 type client struct {
@@ -209,7 +209,7 @@ type scope struct {
 	renews         bool // only client A renews, and the search ends when it has done so
 	raised         *int // counts the repairs with a token that was raised
 	bugs           core.Bugs
-	mutate         func(*model.Name, *core.Request) // injects a bug into the model
+	mutate         func(*model.KeyState, *core.Request) // injects a bug into the model
 }
 
 const key = "k"
@@ -229,9 +229,9 @@ func (sc *scope) start() *state {
 		n := &st.nodes[i]
 		rec := model.NewRecord("m", "r", 0)
 		rec.Serves[0], rec.Serving = 1, 1
-		n.rec, n.name = &rec, &model.Name{}
+		n.rec, n.name = &rec, &model.KeyState{}
 		if c := sc.counters[i]; c > 0 {
-			*n.name = model.Name{Known: true, Writer: true, Counter: c, Keep: model.Time(core.CounterRest / time.Microsecond)}
+			*n.name = model.KeyState{Known: true, Writer: true, Counter: c, Keep: model.Time(core.CounterRest / time.Microsecond)}
 		}
 		n.rehash()
 	}
@@ -242,7 +242,7 @@ func (sc *scope) start() *state {
 				Key: key, Mode: mode, Order: sc.order, Set: 1,
 				TTL: leaseTTL, MaxTTL: leaseTTL, Owner: core.Owner{ID: core.ID{byte(i + 1)}},
 			},
-			Within: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * limit, Bugs: sc.bugs,
+			AttemptTimeout: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * limit, Bugs: sc.bugs,
 			Doubles: map[bool]core.Set{true: core.Full(nodes)}[sc.left.Duplicate > 0],
 		})
 		st.clients[i].rehash()
@@ -253,7 +253,7 @@ func (sc *scope) start() *state {
 		if sc.counterDropped {
 			rec := *st.nodes[0].rec
 			rec.Step = 1
-			st.nodes[0].rec, st.nodes[0].name = &rec, &model.Name{}
+			st.nodes[0].rec, st.nodes[0].name = &rec, &model.KeyState{}
 		}
 		st.nodes[0].rehash()
 	}
@@ -356,7 +356,7 @@ func (st *state) takeDelayed(i int) envelope {
 func (st *state) full() bool { return st.delayed[len(st.delayed)-1].req != nil }
 
 // deliver executes a request at a store.
-func (st *state) deliver(sc *scope, p envelope) (core.Answer, error) {
+func (st *state) deliver(sc *scope, p envelope) (core.Response, error) {
 	n := &st.nodes[p.to]
 	name := n.name.Clone()
 	r := *p.req
@@ -404,7 +404,7 @@ func (st *state) drive(sc *scope, i int, event func(q *core.Quorum, now clock.In
 	}
 	defer c.rehash()
 	undone := promoting && q.Failure() != core.FailureNone
-	if was == core.PhaseAsking && q.Phase() == core.PhaseHeld && !undone {
+	if was == core.PhaseAcquiring && q.Phase() == core.PhaseHeld && !undone {
 		if err := st.acquired(sc, i); err != nil {
 			return err
 		}
@@ -616,7 +616,7 @@ func (st *state) clientMoves(sc *scope, i int, yield func(move) bool) bool {
 		may(l.Promote > 0 && idle && c.q.Mode() == core.Shared, actPromote) &&
 		may(l.Demote > 0 && idle && c.q.Mode() == core.Exclusive, actDemote) &&
 		may(l.Expire > 0, actExpire) &&
-		may(l.Cancel > 0 && faulty && phase == core.PhaseAsking, actCancel) &&
+		may(l.Cancel > 0 && faulty && phase == core.PhaseAcquiring, actCancel) &&
 		may(l.Release > 0 && phase == core.PhaseHeld, actRelease) &&
 		may(sc.cleanup && !inFlight && next != core.Never && next > c.now && (phase == core.PhaseFailed || phase == core.PhaseReleasing), actWait)
 }
@@ -732,10 +732,10 @@ func (st *state) play(sc *scope, m move) (*state, error) {
 			st.left.Late--
 			st.delay(envelope{from: m.client, to: m.node, sent: f.sent, req: f.req})
 		}
-		return st, st.end(sc, m.client, m.node, core.Answer{Outcome: core.Unknown})
+		return st, st.end(sc, m.client, m.node, core.Response{Outcome: core.Unknown})
 	case actFailSend:
 		st.left.Undelivered--
-		return st, st.end(sc, m.client, m.node, core.Answer{Outcome: core.Undelivered})
+		return st, st.end(sc, m.client, m.node, core.Response{Outcome: core.Undelivered})
 	case actExtend:
 		st.left.Extend--
 		c.now = c.now.Add(tick)
@@ -795,8 +795,8 @@ func (st *state) begin(sc *scope, i int) error {
 }
 
 // end completes a client's call with the response a.
-func (st *state) end(sc *scope, i, s int, a core.Answer) error {
+func (st *state) end(sc *scope, i, s int, a core.Response) error {
 	f := st.clients[i].calls[s]
 	st.clients[i].calls[s] = pendingCall{}
-	return st.drive(sc, i, func(q *core.Quorum, now clock.Instant) { q.Answer(now, s, f.seq, a) })
+	return st.drive(sc, i, func(q *core.Quorum, now clock.Instant) { q.OnResponse(now, s, f.seq, a) })
 }

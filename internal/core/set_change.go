@@ -14,13 +14,13 @@ type SetChangeConfig struct {
 	Until                ChangeStage // the stage to stop at; ChangeOld abandons the change, and ChangeNone only reads the stage
 	// Request is the template for every request. Its MaxTTL is the longer of the two sets', so
 	// that a quarantine outlasts the votes of both.
-	Request   Request
-	CallLimit time.Duration
-	ScanLimit time.Duration // additional time for a call that scans a store's counters
-	Work      bool          // the caller performs the [ChangeWork]; otherwise it is skipped
-	Lengthens bool          // the new set has the longer MaxTTL
-	Hung      Set           // stores that are known to time out
-	Bugs      Bugs
+	Request      Request
+	CallLimit    time.Duration
+	ScanLimit    time.Duration // additional time for a call that scans a store's counters
+	Work         bool          // the caller performs the [ChangeWork]; otherwise it is skipped
+	RaisesMaxTTL bool          // the new set has the longer MaxTTL
+	Hung         Set           // stores that are known to time out
+	Bugs         Bugs
 }
 
 // metByBoth reports whether s contains a quorum of the old set and one of the new set.
@@ -94,16 +94,16 @@ const changePause = time.Second
 // quorum therefore commits to the change first. Every abandon meets one of those stores, and no
 // request that opens the new set is sent, or can arrive late, while the change can be abandoned.
 type SetChange struct {
-	cfg      SetChangeConfig
-	task     changeTask
-	work     ChangeWork // of taskWork
-	calls    []Call
-	seq      uint32
-	wakeAt   clock.Instant
-	asked    Set
-	answered Set
-	updated  Set  // stores that executed an update in this round, even if a concurrent run was first
-	moved    bool // a store applied an update in this round
+	cfg       SetChangeConfig
+	task      changeTask
+	work      ChangeWork // of taskWork
+	calls     []Call
+	seq       uint32
+	wakeAt    clock.Instant
+	requested Set
+	responded Set
+	updated   Set  // stores that executed an update in this round, even if a concurrent run was first
+	moved     bool // a store applied an update in this round
 
 	sets      [MaxMembers]Sets        // responses to the last survey
 	stages    [MaxMembers]ChangeStage // the stages that those responses imply
@@ -148,7 +148,7 @@ func (c *SetChange) Members() []Member {
 	members := make([]Member, c.cfg.Old.N())
 	for i := range members {
 		if !c.silent.Has(i) {
-			members[i] = Member{Answered: true, Serves: c.sets[i], Retired: c.retired.Has(i)}
+			members[i] = Member{Responded: true, Sets: c.sets[i], Retired: c.retired.Has(i)}
 		}
 	}
 	return members
@@ -182,9 +182,9 @@ func (c *SetChange) Behind() Set {
 	return c.silent & c.cfg.NewStores
 }
 
-// Left returns how long leases of the old set may still last, or 0 if the change does not wait
+// Remaining returns how long leases of the old set may still last, or 0 if the change does not wait
 // for them.
-func (c *SetChange) Left(now clock.Instant) time.Duration {
+func (c *SetChange) Remaining(now clock.Instant) time.Duration {
 	until := c.oldLeasesEnd()
 	if until == Never || c.mayOpen || c.task == taskDone {
 		return 0
@@ -225,24 +225,24 @@ func (c *SetChange) Wake(now clock.Instant) {
 	case c.task == taskPause:
 		c.survey(now)
 	default:
-		c.hung |= c.asked &^ c.answered
-		c.answered = c.asked
+		c.hung |= c.requested &^ c.responded
+		c.responded = c.requested
 		c.next(now)
 	}
 }
 
-// Answer handles the result of a call.
-func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
+// OnResponse handles the result of a call.
+func (c *SetChange) OnResponse(now clock.Instant, store int, seq uint32, a Response) {
 	if a.Outcome == Granted {
 		c.hung = c.hung.Without(store) // even if the response is too late to count
 	}
-	if seq != c.seq || !c.asked.Has(store) || c.answered.Has(store) || c.task == taskDone || c.task == taskPause {
+	if seq != c.seq || !c.requested.Has(store) || c.responded.Has(store) || c.task == taskDone || c.task == taskPause {
 		return
 	}
 	if a.Outcome != Granted && c.wakeAt.Sub(now) < c.callLimit()/2 {
 		c.hung = c.hung.With(store)
 	}
-	c.answered = c.answered.With(store)
+	c.responded = c.responded.With(store)
 	if c.task == taskMove && (a.Outcome == Granted || a.Outcome == Mismatch) {
 		c.updated = c.updated.With(store)
 	}
@@ -265,7 +265,7 @@ func (c *SetChange) Answer(now clock.Instant, store int, seq uint32, a Answer) {
 			c.raised, c.moved = c.raised.With(store), true
 		}
 	}
-	if c.answered == c.asked || c.task == taskSurvey && c.answered|c.hung == c.asked && c.hasQuorum(c.Responsive()) {
+	if c.responded == c.requested || c.task == taskSurvey && c.responded|c.hung == c.requested && c.hasQuorum(c.Responsive()) {
 		c.next(now)
 	}
 }
@@ -288,8 +288,8 @@ func (c *SetChange) next(now clock.Instant) {
 		}
 	case c.task == taskReadSteps:
 		c.raise(now)
-	case c.task == taskMove && c.updated != c.asked:
-		failed := c.asked &^ c.updated
+	case c.task == taskMove && c.updated != c.requested:
+		failed := c.requested &^ c.updated
 		c.failing, c.stuck = failed, c.stuck|c.failing&failed
 		c.survey(now)
 	case c.moved:
@@ -300,8 +300,8 @@ func (c *SetChange) next(now clock.Instant) {
 }
 
 // startTask begins a task and sets its timeout. Responses to earlier tasks are ignored from now on.
-func (c *SetChange) startTask(now clock.Instant, step changeTask, asked Set) {
-	c.task, c.asked, c.answered, c.updated, c.moved = step, asked, 0, 0, false
+func (c *SetChange) startTask(now clock.Instant, step changeTask, requested Set) {
+	c.task, c.requested, c.responded, c.updated, c.moved = step, requested, 0, 0, false
 	c.wakeAt = now.Add(c.callLimit())
 	c.seq++
 }
@@ -330,18 +330,18 @@ func (c *SetChange) finish(failed bool) {
 	c.task, c.wakeAt, c.failed = taskDone, Never, failed
 }
 
-func (c *SetChange) send(store int, verb Verb, fill func(*Request)) {
+func (c *SetChange) send(store int, verb Verb, backfill func(*Request)) {
 	r := c.cfg.Request
 	r.Verb, r.Limit, r.Set = verb, c.callLimit(), c.cfg.Joint
 	if c.stages[store] == ChangeDone {
 		r.Set = c.cfg.To
 	}
-	fill(&r)
+	backfill(&r)
 	c.calls = append(c.calls, Call{Store: store, Seq: c.seq, Req: r})
 }
 
-// serves returns the sets that a store serves at a stage.
-func (c *SetChange) serves(s ChangeStage) Sets {
+// setsAt returns the sets that a store serves at a stage.
+func (c *SetChange) setsAt(s ChangeStage) Sets {
 	switch s {
 	case ChangeOld:
 		return SetsOf(c.cfg.From)
@@ -363,7 +363,7 @@ func (c *SetChange) target(s ChangeStage) Sets {
 	if s == ChangeDone && c.Behind() != 0 {
 		return incomplete(c.cfg.To)
 	}
-	return c.serves(s)
+	return c.setsAt(s)
 }
 
 // stageOf returns the stage of a store that serves the given sets.
@@ -377,7 +377,7 @@ func (c *SetChange) stageOf(sets Sets) ChangeStage {
 		return ChangeJoined
 	}
 	for s := ChangeNone; s <= ChangeDone; s++ {
-		if c.serves(s) == sets {
+		if c.setsAt(s) == sets {
 			return s
 		}
 	}
@@ -421,7 +421,7 @@ func (c *SetChange) plan(now clock.Instant) {
 		return
 	}
 	switch {
-	case c.oldServed():
+	case c.oldSetHasQuorum():
 		c.mayOpen, c.recorded, c.joined = false, false, 0
 	case c.opened():
 		c.mayOpen = true
@@ -438,10 +438,10 @@ func (c *SetChange) plan(now clock.Instant) {
 		c.survey(now)
 		return
 	}
-	if !c.mayOpen && !c.oldServed() && early&c.cfg.OldStores != 0 {
+	if !c.mayOpen && !c.oldSetHasQuorum() && early&c.cfg.OldStores != 0 {
 		// Data loss may hide that the change was complete. The early stores keep that evidence until
 		// the other old stores have committed.
-		pending := c.cfg.OldStores & (c.serving(c.serves(ChangeJoined)) | c.between(ChangeNone, ChangeNone))
+		pending := c.cfg.OldStores & (c.configuredFor(c.setsAt(ChangeJoined)) | c.between(ChangeNone, ChangeNone))
 		if pending != 0 {
 			c.updateStage(now)
 			c.update(now, pending, committed(c.cfg.Joint))
@@ -449,7 +449,7 @@ func (c *SetChange) plan(now clock.Instant) {
 		}
 	}
 	c.updateStage(now)
-	if c.cfg.Work && c.oldServed() && !c.prepareAdded(now) {
+	if c.cfg.Work && c.oldSetHasQuorum() && !c.prepareAdded(now) {
 		return
 	}
 	switch until := c.cfg.Until; {
@@ -475,7 +475,7 @@ func (c *SetChange) plan(now clock.Instant) {
 // sets are served, clients that know only one set have used empty stores: the old ones after the
 // change, or the new ones before it. No stage applies in that case.
 func (c *SetChange) readStage() {
-	old, open := c.oldServed(), c.cfg.New.Met(c.between(ChangeOpened, ChangeDone))
+	old, open := c.oldSetHasQuorum(), c.cfg.New.Met(c.between(ChangeOpened, ChangeDone))
 	c.mayOpen = c.opened() && !old
 	c.updateStage(0)
 	switch {
@@ -496,7 +496,7 @@ func (c *SetChange) opened() bool { return c.reading().opened(c.cfg) }
 // stores remain.
 func (c *SetChange) admitForeign() bool {
 	foreign := c.between(changeForeign, changeForeign)
-	missed := foreign&^c.cfg.OldStores == 0 && c.cfg.Old.Met(c.serving(incomplete(c.cfg.From)))
+	missed := foreign&^c.cfg.OldStores == 0 && c.cfg.Old.Met(c.configuredFor(incomplete(c.cfg.From)))
 	begun := c.between(ChangeJoining, ChangeDone) != 0
 	if foreign != 0 && !(missed || begun && c.cfg.metByBoth(c.all()&^foreign)) {
 		return false
@@ -542,10 +542,10 @@ func (c *SetChange) advance(now clock.Instant, to ChangeStage) {
 func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bool {
 	type move struct {
 		store int
-		ServeOrder
+		ServeRequest
 	}
 	var moves []move
-	var asked Set
+	var requested Set
 	for i := range c.cfg.Old.N() {
 		goal := to
 		if to == ChangeJoining && !c.cfg.OldStores.Has(i) {
@@ -559,19 +559,19 @@ func (c *SetChange) moveStores(now clock.Instant, stores Set, to ChangeStage) bo
 		}
 		target := c.target(goal)
 		switch {
-		case early && c.cfg.OldStores.Has(i) && !c.oldServed():
+		case early && c.cfg.OldStores.Has(i) && !c.oldSetHasQuorum():
 			target = committed(c.cfg.Joint) // data loss may hide that the change was complete, so it must not be abandoned
 		case early:
 			target = c.target(ChangeJoined) // it served the new set too early; it must not serve the old one again
 		}
-		moves, asked = append(moves, move{i, ServeOrder{c.sets[i], target}}), asked.With(i)
+		moves, requested = append(moves, move{i, ServeRequest{c.sets[i], target}}), requested.With(i)
 	}
 	if len(moves) == 0 {
 		return false
 	}
-	c.startTask(now, taskMove, asked)
+	c.startTask(now, taskMove, requested)
 	for _, m := range moves {
-		c.send(m.store, Serve, func(r *Request) { r.Serve = &m.ServeOrder })
+		c.send(m.store, Serve, func(r *Request) { r.Serve = &m.ServeRequest })
 	}
 	return true
 }
@@ -581,13 +581,13 @@ func (c *SetChange) update(now clock.Instant, stores Set, sets Sets) {
 	c.startTask(now, taskMove, stores)
 	for i := range c.cfg.Old.N() {
 		if stores.Has(i) {
-			c.send(i, Serve, func(r *Request) { r.Serve = &ServeOrder{c.sets[i], sets} })
+			c.send(i, Serve, func(r *Request) { r.Serve = &ServeRequest{c.sets[i], sets} })
 		}
 	}
 }
 
-// serving returns the stores that responded and serve exactly the given sets.
-func (c *SetChange) serving(sets Sets) Set {
+// configuredFor returns the stores that responded and serve exactly the given sets.
+func (c *SetChange) configuredFor(sets Sets) Set {
 	var set Set
 	for i := range c.cfg.Old.N() {
 		if !c.silent.Has(i) && c.sets[i] == sets {
@@ -597,14 +597,14 @@ func (c *SetChange) serving(sets Sets) Set {
 	return set
 }
 
-// oldServed reports whether a quorum serves clients of the old set.
-func (c *SetChange) oldServed() bool {
+// oldSetHasQuorum reports whether a quorum serves clients of the old set.
+func (c *SetChange) oldSetHasQuorum() bool {
 	return c.cfg.Old.Met(c.between(ChangeOld, ChangeJoining)) && !c.reading().oldRetired(c.cfg)
 }
 
-// Rival reports whether a store serves both the old set and the joint set of another change, which
+// HasConflictingChange reports whether a store serves both the old set and the joint set of another change, which
 // is therefore in progress or was left unfinished.
-func (c *SetChange) Rival() bool {
+func (c *SetChange) HasConflictingChange() bool {
 	for i := range c.cfg.Old.N() {
 		if c.stages[i] == changeForeign && c.sets[i].Has(c.cfg.From) {
 			return true

@@ -30,17 +30,17 @@ func (c *SetChange) abandon(now clock.Instant) {
 		inOld, sets := c.cfg.OldStores.Has(i), c.sets[i]
 		switch {
 		case c.silent.Has(i) || sets == old || sets.N == 0:
-		case c.stages[i] != changeForeign || sets.Has(c.cfg.From) || !inOld && c.servedWithOld(sets):
+		case c.stages[i] != changeForeign || sets.Has(c.cfg.From) || !inOld && c.configuredWithOld(sets):
 			back = back.With(i)
 		case inOld:
 			foreign = foreign.With(i)
 		}
 	}
 	r := c.reading()
-	restored, joined, empty := c.cfg.Old.Met(r.old), c.serving(c.serves(ChangeJoined)), r.empty&c.cfg.OldStores
-	anyCommitted := c.serving(committed(c.cfg.Joint)) != 0
+	restored, joined, empty := c.cfg.Old.Met(r.old), c.configuredFor(c.setsAt(ChangeJoined)), r.empty&c.cfg.OldStores
+	anyCommitted := c.configuredFor(committed(c.cfg.Joint)) != 0
 	switch {
-	case c.between(ChangeOpened, ChangeDone) != 0 && !c.oldServed(), !c.cfg.Old.Met(c.all() &^ foreign):
+	case c.between(ChangeOpened, ChangeDone) != 0 && !c.oldSetHasQuorum(), !c.cfg.Old.Met(c.all() &^ foreign):
 		c.finish(true)
 	case anyCommitted && !c.cfg.Old.Met(r.old|joined|c.silent):
 		c.finish(true)
@@ -50,7 +50,7 @@ func (c *SetChange) abandon(now clock.Instant) {
 	case !restored && joined != 0:
 		// The added stores come first, so that an earlier release, which opens the new set without
 		// committing, cannot do so afterwards.
-		c.update(now, cmp.Or(joined&^c.cfg.OldStores, joined), c.serves(ChangeJoining))
+		c.update(now, cmp.Or(joined&^c.cfg.OldStores, joined), c.setsAt(ChangeJoining))
 	case restored && back != 0:
 		c.update(now, cmp.Or(back&c.cfg.OldStores, back), old) // joint clients need the added stores until they have returned
 	case restored && c.cfg.Work && !c.recorded:
@@ -81,9 +81,9 @@ func (c *SetChange) mayHideOpening(lost Set) bool {
 	return c.cfg.New.Met(c.silent | lost)
 }
 
-// servedWithOld reports whether some store serves one of the given sets together with the old set,
+// configuredWithOld reports whether some store serves one of the given sets together with the old set,
 // which means that it belongs to another change from the old set.
-func (c *SetChange) servedWithOld(sets Sets) bool {
+func (c *SetChange) configuredWithOld(sets Sets) bool {
 	for i := range c.cfg.Old.N() {
 		if other := c.sets[i]; !c.silent.Has(i) && sets.N == 1 && other.N == 2 && other.Has(c.cfg.From) && other.Has(sets.Of[0]) {
 			return true

@@ -28,11 +28,11 @@ func (c *SetChange) prepare(now clock.Instant) {
 		c.commit(now)
 	default:
 		c.highest, c.ceiling, c.read, c.oldRead, c.voting, c.overdue = 0, 0, 0, 0, 0, false
-		asked := c.between(ChangeJoined, ChangeOpened)
-		c.startTask(now, taskReadSteps, asked)
+		requested := c.between(ChangeJoined, ChangeOpened)
+		c.startTask(now, taskReadSteps, requested)
 		c.wakeAt = c.wakeAt.Add(c.cfg.ScanLimit)
 		for i := range c.cfg.Old.N() {
-			if asked.Has(i) {
+			if requested.Has(i) {
 				c.send(i, ReadStep, func(r *Request) { r.withScan(c.cfg.ScanLimit) })
 			}
 		}
@@ -41,7 +41,7 @@ func (c *SetChange) prepare(now clock.Instant) {
 
 // commit makes an old quorum commit to the change, and then opens the new set.
 func (c *SetChange) commit(now clock.Instant) {
-	pending := c.serving(c.serves(ChangeJoined)) & c.cfg.OldStores
+	pending := c.configuredFor(c.setsAt(ChangeJoined)) & c.cfg.OldStores
 	switch done := c.between(ChangeJoined, ChangeOpened) &^ pending; {
 	case c.cfg.Old.Met(done):
 		c.mayOpen = true
@@ -113,14 +113,14 @@ func (c *SetChange) raise(now clock.Instant) {
 	for i := range c.cfg.Old.N() {
 		if who.Has(i) {
 			c.send(i, Raise, func(r *Request) {
-				r.Raise = RaiseOrder{Quarantine: c.quarantinesOver[i], Step: c.highest, Ceiling: c.ceiling}
+				r.Raise = RaiseRequest{Quarantine: c.quarantinesOver[i], Step: c.highest, Ceiling: c.ceiling}
 			})
 		}
 	}
 }
 
 // recoverable returns the old stores whose quarantine the change must end itself to get an old
-// quorum, because there may be no joint client to do so. Like [Refill], it waits another MaxTTL
+// quorum, because there may be no joint client to do so. Like [Recovery], it waits another MaxTTL
 // for unresponsive stores that could complete a quorum.
 func (c *SetChange) recoverable() Set {
 	silent := c.cfg.OldStores &^ c.read

@@ -61,9 +61,9 @@ func (sim *changeSim) settle(t *testing.T, seed uint64) {
 		}
 		sim.now = sim.now.Add(50 * time.Millisecond)
 		sim.operate()
-		for i := range sim.n() { // some client of either set runs the refills
-			sim.refill(joint, i)
-			sim.refill(to, i)
+		for i := range sim.n() { // some client of either set runs the recoveries
+			sim.recovery(joint, i)
+			sim.recovery(to, i)
 		}
 	}
 	if c.Failed() || c.Stage() != core.ChangeDone {
@@ -78,7 +78,7 @@ func (sim *changeSim) settle(t *testing.T, seed uint64) {
 		}
 		sim.now = sim.now.Add(changeTTL)
 		for i := range sim.n() {
-			sim.refill(to, i)
+			sim.recovery(to, i)
 		}
 	}
 	t.Fatalf("seed %d: no client of the new set can acquire the lock", seed)
@@ -203,9 +203,9 @@ type operator struct {
 }
 
 type operatorCall struct {
-	call   core.Call
-	at     clock.Instant // arrival time
-	answer *core.Answer  // nil until the request has been executed
+	call     core.Call
+	at       clock.Instant  // arrival time
+	response *core.Response // nil until the request has been executed
 }
 
 func newChangeSim(seed uint64, s transition, noFaults bool) *changeSim {
@@ -231,9 +231,9 @@ func (sim *changeSim) time() model.Time {
 func (sim *changeSim) chance(percent int) bool { return sim.IntN(100) < percent }
 
 // send sends a request to a store, if it is up.
-func (sim *changeSim) send(i int, r core.Request) core.Answer {
+func (sim *changeSim) send(i int, r core.Request) core.Response {
 	if sim.down.Has(i) {
-		return core.Answer{Outcome: core.Unknown}
+		return core.Response{Outcome: core.Unknown}
 	}
 	return sim.stores[i].Apply(r, sim.time())
 }
@@ -303,12 +303,12 @@ func (sim *changeSim) release(key string, h heldLock) {
 	}
 }
 
-// refill ends the quarantine of a store, as a client of the set would.
-func (sim *changeSim) refill(set uint64, store int) {
+// recovery ends the quarantine of a store, as a client of the set would.
+func (sim *changeSim) recovery(set uint64, store int) {
 	if !sim.members(set).Has(store) {
 		return
 	}
-	f := core.NewRefill(core.RefillConfig{Rule: sim.rules[set], Store: store, CallLimit: time.Second, Request: core.Request{MaxTTL: changeTTL, Set: set}})
+	f := core.NewRecovery(core.RecoveryConfig{Rule: sim.rules[set], Store: store, CallLimit: time.Second, Request: core.Request{MaxTTL: changeTTL, Set: set}})
 	f.Start(sim.now)
 	for {
 		calls := f.Calls()
@@ -316,11 +316,11 @@ func (sim *changeSim) refill(set uint64, store int) {
 			return
 		}
 		for _, c := range calls {
-			a := core.Answer{Outcome: core.Unknown}
+			a := core.Response{Outcome: core.Unknown}
 			if sim.members(set).Has(c.Store) {
 				a = sim.send(c.Store, c.Req)
 			}
-			f.Answer(sim.now, c.Store, c.Seq, a)
+			f.OnResponse(sim.now, c.Store, c.Seq, a)
 		}
 	}
 }
@@ -332,7 +332,7 @@ func (sim *changeSim) catchUp(set uint64) {
 	for i := range sim.n() {
 		if sim.members(set).Has(i) {
 			a := sim.send(i, core.Request{Verb: core.ReadSets})
-			now, stores = append(now, core.Member{Answered: a.Outcome == core.Granted, Serves: a.Sets}), append(stores, i)
+			now, stores = append(now, core.Member{Responded: a.Outcome == core.Granted, Sets: a.Sets}), append(stores, i)
 		}
 	}
 	met := func(s core.Set) bool {
@@ -383,7 +383,7 @@ func (sim *changeSim) run(t *testing.T, events int, bugs core.Bugs) {
 				sim.release(key, h)
 			}
 		case 6:
-			sim.refill([]uint64{from, joint, to}[sim.IntN(3)], sim.IntN(sim.n()))
+			sim.recovery([]uint64{from, joint, to}[sim.IntN(3)], sim.IntN(sim.n()))
 		case 7:
 			sim.fault()
 		case 8:
@@ -458,17 +458,17 @@ func (sim *changeSim) operate() {
 			switch {
 			case u.at > sim.now:
 				kept = append(kept, u)
-			case u.answer == nil:
+			case u.response == nil:
 				if sim.chance(10) {
 					continue // lost
 				}
 				a := sim.send(u.call.Store, u.call.Req)
-				u.answer, u.at = &a, sim.now.Add(time.Duration(sim.IntN(200))*time.Millisecond)
+				u.response, u.at = &a, sim.now.Add(time.Duration(sim.IntN(200))*time.Millisecond)
 				if !sim.chance(5) { // the response is lost
 					kept = append(kept, u)
 				}
 			default:
-				o.c.Answer(sim.now, u.call.Store, u.call.Seq, *u.answer)
+				o.c.OnResponse(sim.now, u.call.Store, u.call.Seq, *u.response)
 			}
 		}
 		o.inFlight = kept

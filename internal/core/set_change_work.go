@@ -27,7 +27,7 @@ func (c *SetChange) Work() (ChangeWork, Set) {
 	if c.task != taskWork {
 		return WorkNone, 0
 	}
-	return c.work, c.asked
+	return c.work, c.requested
 }
 
 // Responsive returns the stores that responded to the last survey and belong to the change. Work
@@ -39,11 +39,11 @@ func (c *SetChange) Responsive() Set { return c.all() &^ c.silent }
 func (c *SetChange) WorkDone(now clock.Instant, succeeded Set) {
 	switch c.work {
 	case WorkInit:
-		c.initTried, c.initialized = c.initTried|c.asked, c.initialized|succeeded
+		c.initTried, c.initialized = c.initTried|c.requested, c.initialized|succeeded
 	case WorkCopy:
 		c.copied = succeeded != 0
 	case WorkReadmit:
-		c.stuck |= c.asked &^ succeeded
+		c.stuck |= c.requested &^ succeeded
 	case WorkRecord:
 		c.recorded = true
 	}
@@ -85,11 +85,11 @@ func (c *SetChange) prepareAdded(now clock.Instant) bool {
 // a client of the old set would have started too short a quarantine.
 func (c *SetChange) outdated() Set {
 	// An added store that serves only the new set is no evidence, because a client may have bound it.
-	opening := c.between(ChangeOpened, ChangeOpened) | c.cfg.OldStores&(c.between(ChangeDone, ChangeDone)|c.serving(committed(c.cfg.Joint)))
+	opening := c.between(ChangeOpened, ChangeOpened) | c.cfg.OldStores&(c.between(ChangeDone, ChangeDone)|c.configuredFor(committed(c.cfg.Joint)))
 	switch stores := c.cfg.NewStores; {
-	case c.cfg.Lengthens && c.mayOpen:
+	case c.cfg.RaisesMaxTTL && c.mayOpen:
 		return stores & c.between(ChangeOld, ChangeJoining)
-	case c.mayOpen, c.cfg.Lengthens && !c.oldServed() && opening != 0:
+	case c.mayOpen, c.cfg.RaisesMaxTTL && !c.oldSetHasQuorum() && opening != 0:
 		return stores & c.between(ChangeOld, ChangeOld)
 	}
 	return 0

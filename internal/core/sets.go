@@ -33,8 +33,8 @@ func (s Sets) Has(set uint64) bool {
 	return s.N > 0 && s.Of[0] == set || s.N > 1 && s.Of[1] == set
 }
 
-// ServeOrder is the body of a Serve request, which switches a store from From to To.
-type ServeOrder struct {
+// ServeRequest is the body of a Serve request, which switches a store from From to To.
+type ServeRequest struct {
 	From, To Sets
 }
 
@@ -76,8 +76,8 @@ func Readmitting(set uint64) uint64 { return set ^ 0x3333333333333333 }
 
 // Member is a store's response to a query for the sets that it serves.
 type Member struct {
-	Answered bool
-	Serves   Sets
+	Responded bool
+	Sets      Sets
 	// Retired reports that the store records the set that [SetChangeConfig.RetiredSet] names as
 	// retired. A change records that when it has opened the new set.
 	Retired bool
@@ -98,28 +98,28 @@ type Member struct {
 // With a single reading, the store could be ahead rather than behind: it could have been read
 // last, after the next change had moved all stores. That change moves a quorum before any store
 // leaves the set, so a second reading shows no quorum that still has the previous change's marker.
-func CatchUp(met func(Set) bool, set, from uint64, before, now []Member, obsolete Set) []ServeOrder {
-	orders := make([]ServeOrder, len(now))
+func CatchUp(met func(Set) bool, set, from uint64, before, now []Member, obsolete Set) []ServeRequest {
+	orders := make([]ServeRequest, len(now))
 	var present, incompletes, late Set
 	for i, m := range now {
-		if m.Answered && m.Serves.Has(set) {
+		if m.Responded && m.Sets.Has(set) {
 			present = present.With(i)
-		} else if m.Answered && m.Serves.N > 0 && before[i] == m {
+		} else if m.Responded && m.Sets.N > 0 && before[i] == m {
 			late = late.With(i)
 		}
-		if m.Serves == incomplete(set) {
+		if m.Sets == incomplete(set) {
 			incompletes = incompletes.With(i)
 		}
 	}
-	opened := slices.ContainsFunc(now, func(m Member) bool { return m.Serves.N == 2 && m.Serves.Has(set) && !m.Serves.Has(from) })
+	opened := slices.ContainsFunc(now, func(m Member) bool { return m.Sets.N == 2 && m.Sets.Has(set) && !m.Sets.Has(from) })
 	for i, m := range now {
-		switch joins := from != 0 && (m.Serves == SetsOf(from) || m.Serves == incomplete(from)); {
+		switch joins := from != 0 && (m.Sets == SetsOf(from) || m.Sets == incomplete(from)); {
 		case late.Has(i) && (obsolete.Has(i) || met(incompletes)):
-			orders[i] = ServeOrder{m.Serves, SetsOf(Readmitting(set))}
+			orders[i] = ServeRequest{m.Sets, SetsOf(Readmitting(set))}
 		case late.Has(i) && joins && met(present) && !opened:
-			orders[i] = ServeOrder{m.Serves, SetsOf(from, set)}
+			orders[i] = ServeRequest{m.Sets, SetsOf(from, set)}
 		case incompletes.Has(i) && present == Full(len(now)):
-			orders[i] = ServeOrder{m.Serves, SetsOf(set)} // all members have caught up
+			orders[i] = ServeRequest{m.Sets, SetsOf(set)} // all members have caught up
 		}
 	}
 	return orders
@@ -135,10 +135,10 @@ func Strays(met func(Set) bool, set uint64, change *SetChangeConfig, members []M
 	var unmoved, strays Set
 	for i, m := range members {
 		switch {
-		case m.Serves == SetsOf(set), m.Serves == incomplete(set), change != nil && m.Serves.Has(set):
+		case m.Sets == SetsOf(set), m.Sets == incomplete(set), change != nil && m.Sets.Has(set):
 			unmoved = unmoved.With(i)
-		case m.Serves.Has(set), change != nil && (m.Serves.Has(change.From) || m.Serves.Has(change.To)):
-		case m.Serves.N > 0:
+		case m.Sets.Has(set), change != nil && (m.Sets.Has(change.From) || m.Sets.Has(change.To)):
+		case m.Sets.N > 0:
 			strays = strays.With(i)
 		}
 	}

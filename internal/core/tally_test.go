@@ -19,13 +19,13 @@ func TestTally(t *testing.T) {
 			votes{usable: a, confirmed: a, open: b | c, token: 7}},
 		{"a lower grant has to be raised", []member{{vote: granted, token: 7}, {vote: granted, token: 6}, {}}, false,
 			votes{usable: a | b, confirmed: a, open: c, token: 7}},
-		{"the token of a lost vote is retained", []member{{vote: granted, token: 4}, {vote: refused, token: 5}, {vote: unclear}}, false,
+		{"the token of a lost vote is retained", []member{{vote: granted, token: 4}, {vote: rejected, token: 5}, {vote: indeterminate}}, false,
 			votes{usable: a, token: 5}},
-		{"an abandoned call does not count", []member{{vote: pending, inFlight: &inFlight{givenUp: true}}, {vote: pending}, {vote: refused}}, false,
+		{"an abandoned call does not count", []member{{vote: pending, inFlight: &inFlight{givenUp: true}}, {vote: pending}, {vote: rejected}}, false,
 			votes{open: b, token: 5}},
-		{"a raise is overdue", []member{{vote: granted, token: 6, busy: true, inFlight: &inFlight{timedOut: true, call: extending}}, {vote: granted, token: 7}, {vote: refused}}, false,
+		{"a raise is overdue", []member{{vote: granted, token: 6, busy: true, inFlight: &inFlight{timedOut: true, call: extending}}, {vote: granted, token: 7}, {vote: rejected}}, false,
 			votes{usable: b, confirmed: b, token: 7}},
-		{"a duplicate server has no vote", []member{{vote: granted, token: 6}, {vote: refused, outcome: Twin}, {vote: refused}}, false,
+		{"a duplicate server has no vote", []member{{vote: granted, token: 6}, {vote: rejected, outcome: Twin}, {vote: rejected}}, false,
 			votes{usable: a, confirmed: a, twins: b, token: 6}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestClassify(t *testing.T) {
 		wait          WaitKind
 		outcome       Outcome
 		queued, woken bool
-		want          placeAnswer
+		want          placeStatus
 	}{
 		{"behind others", WaitTake, Contended, true, false, placeBehind},
 		{"first", WaitQueue, Ready, true, false, placeFirst},
@@ -60,7 +60,7 @@ func TestClassify(t *testing.T) {
 		{"no response", WaitTake, Unknown, true, true, placeUnknown},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := classify(call{wait: test.wait}, Answer{Outcome: test.outcome}, test.queued, test.woken); got != test.want {
+			if got := classify(call{wait: test.wait}, Response{Outcome: test.outcome}, test.queued, test.woken); got != test.want {
 				t.Errorf("got %d, want %d", got, test.want)
 			}
 		})

@@ -61,7 +61,7 @@ func TestDroppedConnectionsFailOneRequest(t *testing.T) {
 			}
 			all.Wait()
 			<-time.After(200 * time.Millisecond) // net/http reports idle times that are slightly too short
-			proxy.Forget()
+			proxy.DropExisting()
 			if err := get("/", 2*time.Second); !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatalf("request on a dropped connection = %v, want DeadlineExceeded", err)
 			}

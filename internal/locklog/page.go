@@ -103,7 +103,7 @@ func (d *traceBuilder) add(lease int, s *span) {
 		d.clients[s.from.holder] = client
 		d.trace.Names = append(d.trace.Names, laneName(s.from.holder))
 	}
-	add := func(kind sim.What, at int64, more func(*sim.Event)) {
+	add := func(kind sim.EventKind, at int64, more func(*sim.Event)) {
 		e := sim.Event{What: kind, At: time.Duration(max(at-d.start, 0)), Client: client, Store: -1, Lease: lease, Token: s.from.token}
 		if s.from.shared {
 			e.Mode = core.Shared

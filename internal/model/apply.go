@@ -7,36 +7,36 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// Apply executes one request, updating rec and name, and returns the response. It implements every
-// verb of the protocol. name may be nil if [OfRecord] is true for the verb.
+// Apply executes one request, updating rec and state, and returns the response. It implements every
+// verb of the protocol. state may be nil if [OfRecord] is true for the verb.
 //
 // An out-of-range request has no effect and returns Undelivered with a reason, so that the
 // sender's error is not mistaken for contention.
-func Apply(rec *Record, name *Name, req core.Request, now Time) core.Answer {
-	a, _ := Carry(rec, name, req, now)
+func Apply(rec *Record, state *KeyState, req core.Request, now Time) core.Response {
+	a, _ := ApplyWithWakes(rec, state, req, now)
 	return a
 }
 
-// Carry is like Apply, but also returns the notifications for the key's watchers, in order.
-func Carry(rec *Record, name *Name, req core.Request, now Time) (core.Answer, []core.Wake) {
-	c := call{rec: rec, name: name, req: &req, now: now}
+// ApplyWithWakes is like Apply, but also returns the notifications for the key's watchers, in order.
+func ApplyWithWakes(rec *Record, state *KeyState, req core.Request, now Time) (core.Response, []core.Wake) {
+	c := call{rec: rec, state: state, req: &req, now: now}
 	a := c.execute()
 	if c.settled {
 		c.assignTurns()
-		if c.ended && (len(name.Queue) == 0 || req.Kind == core.Force) {
+		if c.ended && (len(state.Queue) == 0 || req.Kind == core.Force) {
 			c.notify(core.Wake{Kind: core.WakeChanged})
 		}
 	}
 	return a, c.wakes
 }
 
-func (c *call) execute() core.Answer {
+func (c *call) execute() core.Response {
 	rec, req, now := c.rec, c.req, c.now
 	switch req.Verb {
 	case core.Release:
 		return c.release()
 	case core.ReadSets:
-		return core.Answer{Outcome: core.Granted, Sets: rec.Sets()}
+		return core.Response{Outcome: core.Granted, Sets: rec.Sets()}
 	case core.Serve:
 		return rec.serve(req, now)
 	}
@@ -71,10 +71,10 @@ func OfRecord(v core.Verb) bool { return v >= core.ReadStep }
 
 // call is a request that is being executed.
 type call struct {
-	rec  *Record
-	name *Name
-	req  *core.Request
-	now  Time
+	rec   *Record
+	state *KeyState
+	req   *core.Request
+	now   Time
 
 	settled bool // expired state has been removed from the key
 	ended   bool // a vote or a blocking queue entry was removed
@@ -84,9 +84,9 @@ type call struct {
 func (c *call) notify(w core.Wake) { c.wakes = append(c.wakes, w) }
 
 func (c *call) settle(maxTTL time.Duration) {
-	live := len(c.name.Votes)
-	c.name.settle(c.rec, maxTTL, c.now)
-	c.settled, c.ended = true, len(c.name.Votes) < live
+	live := len(c.state.Votes)
+	c.state.settle(c.rec, maxTTL, c.now)
+	c.settled, c.ended = true, len(c.state.Votes) < live
 }
 
 // outOfRange describes what is invalid about the TTL, floor or queue fields, or returns "". The
@@ -110,15 +110,15 @@ func (c *call) outOfRange() string {
 	return ""
 }
 
-func (c *call) acquire() core.Answer {
+func (c *call) acquire() core.Response {
 	r := c.req
-	own := c.name.vote(r.Owner.ID)
+	own := c.state.vote(r.Owner.ID)
 	switch {
 	case c.rec.Standing == Quarantined && c.needsNewToken():
 		a := c.reject(core.Quarantined)
 		a.Left = c.rec.quarantineRemaining(c.now)
 		return a
-	case own != nil && own.Owner.Attempt > r.Owner.Attempt, c.name.hasTombstone(r.Owner), c.name.superseded(r.Owner):
+	case own != nil && own.Owner.Attempt > r.Owner.Attempt, c.state.hasTombstone(r.Owner), c.state.superseded(r.Owner):
 		// The request is stale: its sender has since made another attempt or released.
 		return c.reject(core.Contended)
 	}
@@ -152,12 +152,12 @@ func (c *call) needsNewToken() bool {
 }
 
 // grantNew grants a new vote if no other owner holds or is waiting for the key.
-func (c *call) grantNew(own *Vote, mode core.Mode) core.Answer {
+func (c *call) grantNew(own *Vote, mode core.Mode) core.Response {
 	force := c.req.Kind == core.Force
 	token := c.nextToken(mode)
 	same := own != nil && own.Owner == c.req.Owner
 	switch {
-	case !force && (c.name.blocker(c.req.Owner.ID, mode) != nil || c.overtakesWaiter()):
+	case !force && (c.state.blocker(c.req.Owner.ID, mode) != nil || c.overtakesWaiter()):
 		a := c.rejectQueued(mode)
 		a.Ticket = int64(c.now)
 		return a
@@ -165,10 +165,10 @@ func (c *call) grantNew(own *Vote, mode core.Mode) core.Answer {
 		return exhausted()
 	}
 	if force {
-		c.ended = c.ended || len(c.name.Votes) > 1 || len(c.name.Votes) == 1 && own == nil
-		c.name.removeOthers(c.req.Owner.ID, c.req.Label, c.now.Add(c.req.MaxTTL))
+		c.ended = c.ended || len(c.state.Votes) > 1 || len(c.state.Votes) == 1 && own == nil
+		c.state.removeOthers(c.req.Owner.ID, c.req.Label, c.now.Add(c.req.MaxTTL))
 		if same {
-			return c.extendVote(c.name.vote(c.req.Owner.ID))
+			return c.extendVote(c.state.vote(c.req.Owner.ID))
 		}
 	}
 	return c.storeVote(Vote{Mode: mode, Token: token}, mode == core.Exclusive)
@@ -176,23 +176,23 @@ func (c *call) grantNew(own *Vote, mode core.Mode) core.Answer {
 
 // repair adds a lease that a quorum of other stores has confirmed. It must not increase the
 // counter: a holder that has been replaced could otherwise renew its lease.
-func (c *call) repair(own *Vote) core.Answer {
+func (c *call) repair(own *Vote) core.Response {
 	token := c.req.Floor
 	mode := c.req.Mode
 	if own != nil && own.Owner == c.req.Owner {
 		mode = own.Mode
 	}
-	if b := c.name.blocker(c.req.Owner.ID, mode); b != nil {
+	if b := c.state.blocker(c.req.Owner.ID, mode); b != nil {
 		return c.contended(b)
 	}
-	if c.name.Known && c.name.Counter > token {
+	if c.state.Known && c.state.Counter > token {
 		return c.reject(core.Contended) // another owner has since been granted a vote
 	}
 	return c.storeVote(Vote{Mode: mode, Token: token}, mode == core.Exclusive)
 }
 
 // convert changes the mode of an earlier attempt's vote.
-func (c *call) convert(own *Vote) core.Answer {
+func (c *call) convert(own *Vote) core.Response {
 	switch {
 	case own == nil:
 		return c.reject(core.NotHeld)
@@ -202,9 +202,9 @@ func (c *call) convert(own *Vote) core.Answer {
 		// The token is unchanged. The counter remains marked as a writer's, so new readers get a higher
 		// token.
 		c.ended = c.ended || own.Mode == core.Exclusive
-		return c.storeVote(Vote{Mode: core.Shared, Token: max(own.Token, c.req.Floor)}, c.name.Writer)
+		return c.storeVote(Vote{Mode: core.Shared, Token: max(own.Token, c.req.Floor)}, c.state.Writer)
 	}
-	if b := c.name.blocker(c.req.Owner.ID, core.Exclusive); b != nil {
+	if b := c.state.blocker(c.req.Owner.ID, core.Exclusive); b != nil {
 		return c.contended(b)
 	}
 	token := c.nextToken(core.Exclusive)
@@ -216,8 +216,8 @@ func (c *call) convert(own *Vote) core.Answer {
 
 // extend extends exactly this owner's vote and raises its token to the floor. The ownership check
 // and the raise must be atomic for a confirmed token to be a valid fencing token.
-func (c *call) extend() core.Answer {
-	own := c.name.vote(c.req.Owner.ID)
+func (c *call) extend() core.Response {
+	own := c.state.vote(c.req.Owner.ID)
 	if own == nil || own.Owner != c.req.Owner {
 		return c.reject(core.NotHeld)
 	}
@@ -228,42 +228,42 @@ func (c *call) extend() core.Answer {
 
 // release removes the owner's vote and queue entry. It also accepts clients of a set that the
 // store has left, because they can remove only their own state.
-func (c *call) release() core.Answer {
+func (c *call) release() core.Response {
 	r := c.req
 	maxTTL := max(r.MaxTTL, 0)
-	if c.rec.serves(r.Set) && maxTTL > 0 {
+	if c.rec.hasSet(r.Set) && maxTTL > 0 {
 		c.rec.settle(maxTTL, c.now)
 	} else {
 		maxTTL = 0
 	}
 	c.settle(maxTTL)
-	own := c.name.vote(r.Owner.ID)
+	own := c.state.vote(r.Owner.ID)
 	held := own != nil && own.Owner.Attempt <= r.Owner.Attempt
 	if held {
-		c.name.remove(r.Owner.ID)
-		c.name.Last, c.ended = core.PreviousReleased, true
+		c.state.remove(r.Owner.ID)
+		c.state.Last, c.ended = core.PreviousReleased, true
 	}
-	if i := c.name.queueIndex(r.Owner.ID); i >= 0 && c.name.Queue[i].Owner.Attempt <= r.Owner.Attempt {
-		held = c.name.dequeue(r.Owner.ID)
-		c.ended = c.ended || len(c.name.Votes) == 0 // unqueued waiters cannot overtake the queue, so they are notified when it empties
+	if i := c.state.queueIndex(r.Owner.ID); i >= 0 && c.state.Queue[i].Owner.Attempt <= r.Owner.Attempt {
+		held = c.state.dequeue(r.Owner.ID)
+		c.ended = c.ended || len(c.state.Votes) == 0 // unqueued waiters cannot overtake the queue, so they are notified when it empties
 	}
 	if r.Entomb {
-		c.name.addTombstone(r.Owner, c.now.Add(r.MaxTTL).Add(r.Limit))
+		c.state.addTombstone(r.Owner, c.now.Add(r.MaxTTL).Add(r.Limit))
 	}
 	if !held {
 		return c.reject(core.NotHeld)
 	}
-	return core.Answer{Outcome: core.Granted, Previous: c.name.Last, Readers: c.name.readers()}
+	return core.Response{Outcome: core.Granted, Previous: c.state.Last, Readers: c.state.readers()}
 }
 
 // nextToken returns the token for a new vote. Each writer gets a new one. Readers share a
 // token until the next writer comes, and the first reader after a writer gets a new one.
 func (c *call) nextToken(mode core.Mode) int64 {
-	counter := c.name.Counter
-	if !c.name.Known {
+	counter := c.state.Counter
+	if !c.state.Known {
 		counter = c.rec.firstToken()
 	}
-	if mode == core.Exclusive || c.name.Writer {
+	if mode == core.Exclusive || c.state.Writer {
 		return max(counter+1, c.req.Floor, c.rec.Base+1)
 	}
 	return max(counter, c.req.Floor, c.rec.Base, 1)
@@ -271,7 +271,7 @@ func (c *call) nextToken(mode core.Mode) int64 {
 
 // raiseCounter raises the counter to a granted token. writer indicates an exclusive grant.
 func (c *call) raiseCounter(token int64, writer bool) {
-	n := c.name
+	n := c.state
 	if !n.Known {
 		n.Known, n.Writer, n.Counter = true, false, c.rec.firstToken()
 	}
@@ -286,37 +286,37 @@ func (c *call) raiseCounter(token int64, writer bool) {
 
 // storeVote records v as the owner's vote, replacing that of an earlier attempt. The new vote
 // does not end before the old one would have.
-func (c *call) storeVote(v Vote, writer bool) core.Answer {
+func (c *call) storeVote(v Vote, writer bool) core.Response {
 	v.Owner, v.Label, v.Since = c.req.Owner, c.req.Label, c.now
-	if own := c.name.vote(v.Owner.ID); own != nil {
+	if own := c.state.vote(v.Owner.ID); own != nil {
 		v.Until = own.Until
 		if v.Mode == own.Mode {
 			v.Since = own.Since
 		}
 	}
 	c.raiseCounter(v.Token, writer)
-	return c.extendVote(c.name.put(v))
+	return c.extendVote(c.state.put(v))
 }
 
 // extendVote extends the vote to at least the requested TTL, and keeps the counter beyond the vote's
 // expiry.
-func (c *call) extendVote(v *Vote) core.Answer {
+func (c *call) extendVote(v *Vote) core.Response {
 	v.Until = max(v.Until, c.now.Add(c.req.TTL))
-	c.name.Keep = max(c.name.Keep, v.Until.Add(core.CounterRest))
-	c.name.dequeue(v.Owner.ID) // the owner is no longer a waiter
-	return core.Answer{
+	c.state.Keep = max(c.state.Keep, v.Until.Add(core.CounterRest))
+	c.state.dequeue(v.Owner.ID) // the owner is no longer a waiter
+	return core.Response{
 		Outcome:  core.Granted,
 		Mode:     v.Mode,
-		Previous: c.name.Last,
+		Previous: c.state.Last,
 		Token:    v.Token,
 		TTL:      v.Until.Sub(c.now),
-		Readers:  c.name.readers(),
+		Readers:  c.state.readers(),
 		Ticket:   int64(c.now),
 	}
 }
 
 // contended returns a rejection caused by another owner's vote.
-func (c *call) contended(by *Vote) core.Answer {
+func (c *call) contended(by *Vote) core.Response {
 	a := c.reject(core.Contended)
 	a.Mode, a.Left = by.Mode, by.Until.Sub(c.now)
 	if !a.Forced {
@@ -326,14 +326,14 @@ func (c *call) contended(by *Vote) core.Answer {
 }
 
 // reject returns a rejection, which also reports whether the store has state for the owner.
-func (c *call) reject(o core.Outcome) core.Answer {
-	a := core.Answer{
+func (c *call) reject(o core.Outcome) core.Response {
+	a := core.Response{
 		Outcome: o,
 		Clean:   c.clean(),
-		Token:   c.name.Counter,
-		Readers: c.name.readers(),
+		Token:   c.state.Counter,
+		Readers: c.state.readers(),
 	}
-	if label, ok := c.name.forcedBy(c.req.Owner.ID); ok {
+	if label, ok := c.state.forcedBy(c.req.Owner.ID); ok {
 		a.Forced, a.Label = true, label
 	}
 	return a
@@ -341,22 +341,22 @@ func (c *call) reject(o core.Outcome) core.Answer {
 
 // clean reports whether the store has no state for the request's owner.
 func (c *call) clean() bool {
-	return c.name.vote(c.req.Owner.ID) == nil && c.name.queueIndex(c.req.Owner.ID) < 0
+	return c.state.vote(c.req.Owner.ID) == nil && c.state.queueIndex(c.req.Owner.ID) < 0
 }
 
-func (c *call) mismatch() core.Answer {
-	return core.Answer{
+func (c *call) mismatch() core.Response {
+	return core.Response{
 		Outcome: core.Mismatch,
-		Clean:   c.name != nil && c.clean(),
+		Clean:   c.state != nil && c.clean(),
 		Sets:    c.rec.Sets(),
 		Reason:  fmt.Sprintf("it serves %s and was asked for the set %016x: do all clients list the same stores, strategy and MaxTTL?", c.rec.Sets(), c.req.Set),
 	}
 }
 
-func invalid(reason string) core.Answer {
-	return core.Answer{Outcome: core.Undelivered, Reason: reason}
+func invalid(reason string) core.Response {
+	return core.Response{Outcome: core.Undelivered, Reason: reason}
 }
 
-func exhausted() core.Answer {
+func exhausted() core.Response {
 	return invalid(fmt.Sprintf("fencing tokens are exhausted (limit %d)", core.TokenLimit))
 }

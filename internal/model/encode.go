@@ -17,14 +17,14 @@ func (r *Record) AppendBinary(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// AppendBinary appends an encoding of n. Names have the same encoding if and only if they are equal.
-func (n *Name) AppendBinary(b []byte) ([]byte, error) {
-	b = append(b, flag(n.Known)|flag(n.Writer)<<1, byte(n.Last))
-	b = binary.AppendVarint(b, n.Counter)
-	b = binary.AppendVarint(b, int64(n.Keep))
-	b = binary.AppendUvarint(b, uint64(len(n.Votes)))
-	for i := range n.Votes {
-		v := &n.Votes[i]
+// AppendBinary appends an encoding of k. KeyStates have the same encoding if and only if they are equal.
+func (k *KeyState) AppendBinary(b []byte) ([]byte, error) {
+	b = append(b, flag(k.Known)|flag(k.Writer)<<1, byte(k.Last))
+	b = binary.AppendVarint(b, k.Counter)
+	b = binary.AppendVarint(b, int64(k.Keep))
+	b = binary.AppendUvarint(b, uint64(len(k.Votes)))
+	for i := range k.Votes {
+		v := &k.Votes[i]
 		b = append(b, v.Owner.ID[:]...)
 		b = binary.AppendUvarint(b, uint64(v.Owner.Attempt))
 		b = append(b, byte(v.Mode))
@@ -33,23 +33,23 @@ func (n *Name) AppendBinary(b []byte) ([]byte, error) {
 		b = binary.AppendVarint(b, int64(v.Until))
 		b = appendString(b, v.Label)
 	}
-	b = binary.AppendUvarint(b, uint64(len(n.Tombs)))
-	for i := range n.Tombs {
-		t := &n.Tombs[i]
+	b = binary.AppendUvarint(b, uint64(len(k.Tombs)))
+	for i := range k.Tombs {
+		t := &k.Tombs[i]
 		b = append(b, t.ID[:]...)
 		b = binary.AppendUvarint(b, uint64(t.Attempt))
 		b = binary.AppendVarint(b, int64(t.Until))
 	}
-	b = binary.AppendUvarint(b, uint64(len(n.Forced)))
-	for i := range n.Forced {
-		f := &n.Forced[i]
+	b = binary.AppendUvarint(b, uint64(len(k.Forced)))
+	for i := range k.Forced {
+		f := &k.Forced[i]
 		b = append(b, f.ID[:]...)
 		b = appendString(b, f.Label)
 		b = binary.AppendVarint(b, int64(f.Until))
 	}
-	b = binary.AppendUvarint(b, uint64(len(n.Queue)))
-	for i := range n.Queue {
-		e := &n.Queue[i]
+	b = binary.AppendUvarint(b, uint64(len(k.Queue)))
+	for i := range k.Queue {
+		e := &k.Queue[i]
 		b = append(b, e.Owner.ID[:]...)
 		b = binary.AppendUvarint(b, uint64(e.Owner.Attempt))
 		b = append(b, byte(e.Mode))
@@ -63,8 +63,8 @@ func (n *Name) AppendBinary(b []byte) ([]byte, error) {
 // AppendBinary appends an encoding of s.
 func (s *Store) AppendBinary(b []byte) ([]byte, error) {
 	b, _ = s.Record.AppendBinary(appendString(b, s.Server))
-	for i := range s.names {
-		b, _ = s.names[i].name.AppendBinary(appendString(b, s.names[i].key))
+	for i := range s.keys {
+		b, _ = s.keys[i].state.AppendBinary(appendString(b, s.keys[i].key))
 	}
 	return b, nil
 }

@@ -16,9 +16,9 @@ func TestEncodingIncludesEveryField(t *testing.T) {
 		End: epoch, Base: 3, Step: 4, Moved: 5,
 	}
 	changeEach(t, reflect.ValueOf(&record).Elem(), "Record", func() []byte { return must(record.AppendBinary(nil)) })
-	name := model.Name{
+	name := model.KeyState{
 		Votes:  []model.Vote{{Owner: core.Owner{ID: core.ID{1}, Attempt: 7}, Token: 9, Since: 10, Until: 11, Label: "l"}},
-		Tombs:  []model.Tomb{{ID: core.ID{3}, Attempt: 2, Until: 12}},
+		Tombs:  []model.Tombstone{{ID: core.ID{3}, Attempt: 2, Until: 12}},
 		Forced: []model.Forced{{ID: core.ID{4}, Label: "m", Until: 13}},
 		Queue:  []model.Entry{{Owner: core.Owner{ID: core.ID{5}, Attempt: 3}, Ticket: 14, Until: 15, Claim: 16}},
 	}

@@ -35,10 +35,10 @@ func newNode(t *testing.T) *node {
 
 func (n *node) advance(d time.Duration) { n.now = n.now.Add(d) }
 
-func (n *node) do(req core.Request) core.Answer { return n.store.Apply(req, n.now) }
+func (n *node) do(req core.Request) core.Response { return n.store.Apply(req, n.now) }
 
 // granted checks for a grant. token is relative to the first token of a new key.
-func (n *node) granted(req core.Request, token int64) core.Answer {
+func (n *node) granted(req core.Request, token int64) core.Response {
 	n.Helper()
 	a := n.do(req)
 	if a.Outcome != core.Granted {
@@ -54,7 +54,7 @@ func (n *node) granted(req core.Request, token int64) core.Answer {
 }
 
 // rejected checks a rejection's outcome and its Clean flag.
-func (n *node) rejected(req core.Request, want core.Outcome, clean bool) core.Answer {
+func (n *node) rejected(req core.Request, want core.Outcome, clean bool) core.Response {
 	n.Helper()
 	a := n.do(req)
 	if a.Outcome != want || a.Clean != clean {
@@ -71,7 +71,7 @@ func (n *node) invalid(req core.Request) {
 	}
 }
 
-func (n *node) released(req core.Request) core.Answer {
+func (n *node) released(req core.Request) core.Response {
 	n.Helper()
 	a := n.do(req)
 	if a.Outcome != core.Granted {
@@ -121,7 +121,7 @@ func release(id byte, attempt uint32, mods ...mod) core.Request {
 	return request(core.Release, id, attempt, mods...)
 }
 
-func raise(o core.RaiseOrder) core.Request {
+func raise(o core.RaiseRequest) core.Request {
 	return core.Request{Verb: core.Raise, MaxTTL: maxTTL, Set: set, Raise: o}
 }
 

@@ -30,46 +30,46 @@ func (e *Entry) compare(ticket int64, id core.ID) int {
 }
 
 // queueIndex returns the index of id in the queue, or -1.
-func (n *Name) queueIndex(id core.ID) int {
-	return slices.IndexFunc(n.Queue, func(e Entry) bool { return e.Owner.ID == id })
+func (k *KeyState) queueIndex(id core.ID) int {
+	return slices.IndexFunc(k.Queue, func(e Entry) bool { return e.Owner.ID == id })
 }
 
 // enqueue inserts e in ticket order, replacing any entry with the same ID. A waiter with an older
 // ticket may displace the head even during the head's turn, because a turn guarantees nothing.
-func (n *Name) enqueue(e Entry) {
-	if i := n.queueIndex(e.Owner.ID); i >= 0 {
-		if n.Queue[i].Ticket == e.Ticket {
-			e.Turn = n.Queue[i].Turn
-			n.Queue[i] = e
+func (k *KeyState) enqueue(e Entry) {
+	if i := k.queueIndex(e.Owner.ID); i >= 0 {
+		if k.Queue[i].Ticket == e.Ticket {
+			e.Turn = k.Queue[i].Turn
+			k.Queue[i] = e
 			return
 		}
-		n.Queue = slices.Delete(n.Queue, i, i+1)
+		k.Queue = slices.Delete(k.Queue, i, i+1)
 	}
-	i, _ := slices.BinarySearchFunc(n.Queue, e, func(a, b Entry) int { return a.compare(b.Ticket, b.Owner.ID) })
-	n.Queue = slices.Insert(n.Queue, i, e)
+	i, _ := slices.BinarySearchFunc(k.Queue, e, func(a, b Entry) int { return a.compare(b.Ticket, b.Owner.ID) })
+	k.Queue = slices.Insert(k.Queue, i, e)
 }
 
 // dequeue removes the entry of id, and reports whether there was one.
-func (n *Name) dequeue(id core.ID) bool {
-	i := n.queueIndex(id)
+func (k *KeyState) dequeue(id core.ID) bool {
+	i := k.queueIndex(id)
 	if i >= 0 {
-		n.Queue = slices.Delete(n.Queue, i, i+1)
+		k.Queue = slices.Delete(k.Queue, i, i+1)
 	}
 	return i >= 0
 }
 
 // front returns how many entries at the head of the queue could be granted now: one
 // writer, or all readers before the first writer.
-func (n *Name) front() int {
+func (k *KeyState) front() int {
 	switch {
-	case len(n.Queue) == 0 || len(n.Votes) > 0 && n.readers() == 0:
+	case len(k.Queue) == 0 || len(k.Votes) > 0 && k.readers() == 0:
 		return 0
-	case n.Queue[0].Mode == core.Shared:
-		if i := slices.IndexFunc(n.Queue, func(e Entry) bool { return e.Mode == core.Exclusive }); i >= 0 {
+	case k.Queue[0].Mode == core.Shared:
+		if i := slices.IndexFunc(k.Queue, func(e Entry) bool { return e.Mode == core.Exclusive }); i >= 0 {
 			return i
 		}
-		return len(n.Queue)
-	case len(n.Votes) > 0:
+		return len(k.Queue)
+	case len(k.Votes) > 0:
 		return 0
 	}
 	return 1
@@ -79,7 +79,7 @@ func (n *Name) front() int {
 // removes waiters whose turn expired unused. The sender of the current request gets a new turn,
 // which is reported in the response instead of a notification.
 func (c *call) assignTurns() {
-	n := c.name
+	n := c.state
 	notified := false
 	front := 0
 	if c.rec.Standing == Voting {
@@ -117,16 +117,16 @@ func (c *call) isWaiting(e *Entry) bool {
 
 // counter returns a lower bound for the next token.
 func (c *call) counter() int64 {
-	if !c.name.Known {
+	if !c.state.Known {
 		return c.rec.firstToken()
 	}
-	return c.name.Counter
+	return c.state.Counter
 }
 
 // wait executes an Acquire that may join the queue. WaitTake is granted if it is the owner's turn;
 // WaitQueue is never granted.
-func (c *call) wait(own *Vote) core.Answer {
-	n, r := c.name, c.req
+func (c *call) wait(own *Vote) core.Response {
+	n, r := c.state, c.req
 	ticket := r.Ticket
 	if i := n.queueIndex(r.Owner.ID); ticket == 0 && i >= 0 {
 		ticket = n.Queue[i].Ticket
@@ -160,12 +160,12 @@ func (c *call) wait(own *Vote) core.Answer {
 }
 
 // rejectQueued returns a rejection caused by another vote or by waiters ahead.
-func (c *call) rejectQueued(mode core.Mode) core.Answer {
-	if b := c.name.blocker(c.req.Owner.ID, mode); b != nil {
+func (c *call) rejectQueued(mode core.Mode) core.Response {
+	if b := c.state.blocker(c.req.Owner.ID, mode); b != nil {
 		return c.contended(b)
 	}
 	a := c.reject(core.Contended)
-	if q := c.name.Queue; len(q) > 0 && q[0].Turn > 0 {
+	if q := c.state.Queue; len(q) > 0 && q[0].Turn > 0 {
 		a.Left = max(q[0].Turn.Sub(c.now), 0)
 	}
 	return a
@@ -173,5 +173,5 @@ func (c *call) rejectQueued(mode core.Mode) core.Answer {
 
 // overtakesWaiter reports whether a request that does not queue would overtake a waiter.
 func (c *call) overtakesWaiter() bool {
-	return slices.ContainsFunc(c.name.Queue, func(e Entry) bool { return e.Owner.ID != c.req.Owner.ID })
+	return slices.ContainsFunc(c.state.Queue, func(e Entry) bool { return e.Owner.ID != c.req.Owner.ID })
 }

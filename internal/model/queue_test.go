@@ -32,9 +32,9 @@ func queue(ticket int64, id byte, attempt uint32, mods ...mod) core.Request {
 }
 
 // notifies checks the notifications that a request causes.
-func (n *node) notifies(req core.Request, want ...core.Wake) core.Answer {
+func (n *node) notifies(req core.Request, want ...core.Wake) core.Response {
 	n.Helper()
-	a, wakes := n.store.Carry(req, n.now)
+	a, wakes := n.store.ApplyWithWakes(req, n.now)
 	if !slices.Equal(wakes, want) {
 		n.Fatalf("%s sent notifications %+v, want %+v", show(req), wakes, want)
 	}
@@ -42,7 +42,7 @@ func (n *node) notifies(req core.Request, want ...core.Wake) core.Answer {
 }
 
 // waits checks the owner's place in the queue.
-func (n *node) waits(req core.Request, rank int) core.Answer {
+func (n *node) waits(req core.Request, rank int) core.Response {
 	n.Helper()
 	a := n.rejected(req, core.Contended, false)
 	if a.Rank != rank {

@@ -81,12 +81,12 @@ func (r *Record) Unused() bool {
 
 func unusedMark(end Time) int64 { return int64(end) / 1000 }
 
-// serves reports whether the store is bound to the fingerprint. It has none before its first request.
-func (r *Record) serves(set uint64) bool { return slices.Contains(r.Serves[:r.Serving], set) }
+// hasSet reports whether the store is bound to the fingerprint. It has none before its first request.
+func (r *Record) hasSet(set uint64) bool { return slices.Contains(r.Serves[:r.Serving], set) }
 
 // Admits reports whether clients of the set may use the store: it is bound to that set,
 // or not bound yet.
-func (r *Record) Admits(set uint64) bool { return r.Serving == 0 || r.serves(set) }
+func (r *Record) Admits(set uint64) bool { return r.Serving == 0 || r.hasSet(set) }
 
 // enroll binds the store to the set of its first request.
 func (r *Record) enroll(set uint64) {
@@ -115,13 +115,13 @@ func (r *Record) storedStep() int64 {
 	return r.Step
 }
 
-func (r *Record) readStep(now Time) core.Answer {
+func (r *Record) readStep(now Time) core.Response {
 	elapsed := r.Standing == Quarantined && now >= r.End
 	overdue := time.Duration(0)
 	if elapsed {
 		overdue = now.Sub(r.End)
 	}
-	return core.Answer{
+	return core.Response{
 		Outcome: core.Granted,
 		Left:    r.quarantineRemaining(now),
 		Step: core.StepReading{
@@ -147,22 +147,22 @@ func (r *Record) quarantineRemaining(now Time) time.Duration {
 // raise ends a quarantine, or starts one at an operator's request. The request identifies the
 // quarantine that its sender observed. A delayed or duplicated raise for an earlier quarantine is
 // rejected, because it does not cover votes granted since.
-func (r *Record) raise(req *core.Request, now Time) core.Answer {
+func (r *Record) raise(req *core.Request, now Time) core.Response {
 	o := req.Raise
 	quarantined := r.Standing == Quarantined
 	switch {
 	case o.Quarantine != r.Quarantine() && quarantined:
-		return core.Answer{Outcome: core.Quarantined, Left: r.quarantineRemaining(now), Reason: "the raise request refers to a different quarantine"}
+		return core.Response{Outcome: core.Quarantined, Left: r.quarantineRemaining(now), Reason: "the raise request refers to a different quarantine"}
 	case o.Quarantine != r.Quarantine():
-		return core.Answer{Outcome: core.NotHeld, Reason: "the raise request refers to a quarantine that has ended"}
+		return core.Response{Outcome: core.NotHeld, Reason: "the raise request refers to a quarantine that has ended"}
 	case o.Forgotten:
 		r.Standing, r.End = Quarantined, now.Add(req.MaxTTL)
-		return core.Answer{Outcome: core.Granted}
+		return core.Response{Outcome: core.Granted}
 	case o.Fresh && o.Ceiling <= 0:
 		r.Standing, r.End, r.Lost = Voting, 0, false
-		return core.Answer{Outcome: core.Granted}
+		return core.Response{Outcome: core.Granted}
 	case quarantined && now < r.End && !o.Fresh && !(o.Unused && r.Unused()):
-		return core.Answer{Outcome: core.Quarantined, Left: r.quarantineRemaining(now), Reason: "the quarantine period has not elapsed"}
+		return core.Response{Outcome: core.Quarantined, Left: r.quarantineRemaining(now), Reason: "the quarantine period has not elapsed"}
 	case o.Ceiling > 0:
 		return r.raiseTo(o.Ceiling, now)
 	}
@@ -178,13 +178,13 @@ func (r *Record) raise(req *core.Request, now Time) core.Answer {
 	r.Base = base // above the previous base, which is within the step
 	r.Standing, r.End, r.Lost = Voting, 0, false
 	r.Step, r.Moved = max(r.Step, r.Base>>core.StepBits), now
-	return core.Answer{Outcome: core.Granted}
+	return core.Response{Outcome: core.Granted}
 }
 
 // raiseTo lets the store vote with tokens above ceiling. The base always changes, which marks
 // the store's values as incomplete. Moved changes only with the step, so that repeated raises
 // cannot keep the step from passing counters that are about to expire.
-func (r *Record) raiseTo(ceiling int64, now Time) core.Answer {
+func (r *Record) raiseTo(ceiling int64, now Time) core.Response {
 	base := max(ceiling, r.Base+1)
 	if base >= core.TokenLimit {
 		return exhausted()
@@ -193,7 +193,7 @@ func (r *Record) raiseTo(ceiling int64, now Time) core.Answer {
 	if step := base >> core.StepBits; step > r.Step {
 		r.Step, r.Moved = step, now
 	}
-	return core.Answer{Outcome: core.Granted}
+	return core.Response{Outcome: core.Granted}
 }
 
 // Token converts t to a token: the number of step periods since 1970, as a fixed-point number with
@@ -209,17 +209,17 @@ func (r *Record) Sets() core.Sets { return core.SetsOf(r.Serves[:r.Serving]...) 
 
 // serve replaces the accepted fingerprints if the current ones match the request. Like any other
 // request, it starts a quarantine if the record is missing or doubtful.
-func (r *Record) serve(req *core.Request, now Time) core.Answer {
+func (r *Record) serve(req *core.Request, now Time) core.Response {
 	o, have := req.Serve, r.Sets()
 	switch {
 	case o.To.N == 0 || req.MaxTTL <= 0:
 		return invalid("a membership update requires at least one fingerprint and a positive MaxTTL")
 	case have != o.From && have != o.To:
-		return core.Answer{Outcome: core.Mismatch, Sets: have, Reason: "it serves " + have.String() + ", which matches neither the old nor the new configuration"}
+		return core.Response{Outcome: core.Mismatch, Sets: have, Reason: "it serves " + have.String() + ", which matches neither the old nor the new configuration"}
 	}
 	r.Serves, r.Serving = o.To.Of, o.To.N
 	r.settle(req.MaxTTL, now)
-	return core.Answer{Outcome: core.Granted, Sets: o.To}
+	return core.Response{Outcome: core.Granted, Sets: o.To}
 }
 
 // FollowMost is the maximum number of periods by which a client's clock can advance the step in

@@ -72,13 +72,13 @@ func TestOutOfRangeRequestsAreRejected(t *testing.T) {
 		},
 		"floor: 2^40 above the base": func(n *node) {
 			base := int64(1000) << core.StepBits
-			n.released(raise(core.RaiseOrder{Step: step + 999}))
+			n.released(raise(core.RaiseRequest{Step: step + 999}))
 			n.invalid(acquire(1, 1, floor(base+maxFloor+1)))
 			n.granted(acquire(1, 1, floor(base+maxFloor)), base+maxFloor)
 		},
 		"2^53": func(n *node) {
 			const last = core.TokenLimit - 1 - start
-			n.released(raise(core.RaiseOrder{Step: core.TokenLimit>>core.StepBits - 2}))
+			n.released(raise(core.RaiseRequest{Step: core.TokenLimit>>core.StepBits - 2}))
 			n.invalid(acquire(1, 1, floor(last+1)))
 			n.granted(acquire(1, 1, floor(last)), last)
 			n.granted(acquire(1, 1), last)
@@ -100,11 +100,11 @@ func TestIdleKeyIsDroppedOnceHighWaterMarkPassesCounter(t *testing.T) {
 	n.granted(acquire(1, 1), 1)
 	n.released(release(1, 1))
 	n.advance(ttl + core.CounterRest - time.Microsecond)
-	if n.store.Sweep(n.now); n.store.Names() != 1 {
+	if n.store.Sweep(n.now); n.store.NumKeys() != 1 {
 		t.Fatal("the key was dropped before CounterRest had elapsed")
 	}
 	n.advance(time.Microsecond)
-	if n.store.Sweep(n.now); n.store.Names() != 0 {
+	if n.store.Sweep(n.now); n.store.NumKeys() != 0 {
 		t.Fatal("the key was kept after CounterRest had elapsed")
 	}
 	n.granted(acquire(1, 1), 2<<core.StepBits+1)
@@ -114,18 +114,18 @@ func TestKeyInUseIsKept(t *testing.T) {
 	cases(t, map[string]func(*node){
 		"a vote": func(n *node) {
 			n.granted(acquire(1, 1), 1)
-			if n.store.Sweep(n.now); n.store.Names() != 1 {
+			if n.store.Sweep(n.now); n.store.NumKeys() != 1 {
 				n.Error("the key was dropped while in use")
 			}
 		},
 		"a tombstone": func(n *node) {
 			n.rejected(release(1, 1, entomb), core.NotHeld, true)
 			n.advance(maxTTL)
-			if n.store.Sweep(n.now); n.store.Names() != 1 {
+			if n.store.Sweep(n.now); n.store.NumKeys() != 1 {
 				n.Error("the key was dropped while in use")
 			}
 			n.advance(time.Second)
-			if n.store.Sweep(n.now); n.store.Names() != 0 {
+			if n.store.Sweep(n.now); n.store.NumKeys() != 0 {
 				n.Error("the key was kept after its tombstone expired")
 			}
 		},
@@ -160,8 +160,8 @@ func TestClockMovesBackward(t *testing.T) {
 				n.Errorf("left %v, want %v", a.Left, maxTTL)
 			}
 			n.advance(maxTTL)
-			n.quarantined(raise(core.RaiseOrder{Quarantine: old}))
-			n.released(raise(core.RaiseOrder{Quarantine: n.reading().Quarantine}))
+			n.quarantined(raise(core.RaiseRequest{Quarantine: old}))
+			n.released(raise(core.RaiseRequest{Quarantine: n.reading().Quarantine}))
 		},
 		"a tombstone ends at most twice MaxTTL from now": func(n *node) {
 			n.rejected(release(1, 1, entomb), core.NotHeld, true)
@@ -197,14 +197,14 @@ func TestZeroStoreHasNoRecord(t *testing.T) {
 		t.Errorf("unexpected record %+v, want step 0 and a quarantine", r)
 	}
 	n.advance(maxTTL)
-	n.released(raise(core.RaiseOrder{Quarantine: n.reading().Quarantine}))
+	n.released(raise(core.RaiseRequest{Quarantine: n.reading().Quarantine}))
 	n.granted(acquire(1, 1), 1<<core.StepBits+1)
 }
 
 // A server restarts without its votes, and with counters that may be out of date. The
 // step alone keeps the tokens in order.
 func TestResumeVoidsVotesAndKeepsTokenOrder(t *testing.T) {
-	rec, older := model.NewRecord("a", "boot1", epoch), model.Name{}
+	rec, older := model.NewRecord("a", "boot1", epoch), model.KeyState{}
 	last := model.Apply(&rec, &older, acquire(1, 1), epoch).Token
 	newer := older.Clone()
 	for attempt := range uint32(100) {
@@ -212,7 +212,7 @@ func TestResumeVoidsVotesAndKeepsTokenOrder(t *testing.T) {
 	}
 	now := epoch.Add(time.Second)
 	rec.Resume("boot2", now)
-	for name, left := range map[string]model.Name{"older": older, "gone": {}} {
+	for name, left := range map[string]model.KeyState{"older": older, "gone": {}} {
 		left, rec := left.Clone(), rec
 		left.Void(&rec, now)
 		if a := model.Apply(&rec, &left, extend(1, 1), now); a.Outcome != core.NotHeld {
@@ -294,7 +294,7 @@ func TestHighWaterMarkAdvances(t *testing.T) {
 }
 
 func serve(from, to core.Sets, mods ...mod) core.Request {
-	r := core.Request{Verb: core.Serve, MaxTTL: maxTTL, Serve: &core.ServeOrder{From: from, To: to}}
+	r := core.Request{Verb: core.Serve, MaxTTL: maxTTL, Serve: &core.ServeRequest{From: from, To: to}}
 	for _, m := range mods {
 		m(&r)
 	}
@@ -383,7 +383,7 @@ func (n *node) reading() core.StepReading {
 	return a.Step
 }
 
-func (n *node) quarantined(req core.Request) core.Answer {
+func (n *node) quarantined(req core.Request) core.Response {
 	n.Helper()
 	a := n.do(req)
 	if a.Outcome != core.Quarantined {
@@ -456,7 +456,7 @@ func TestLeavingQuarantine(t *testing.T) {
 			if !n.reading().Over {
 				n.Fatal("the quarantine has not elapsed after MaxTTL")
 			}
-			n.released(raise(core.RaiseOrder{Quarantine: q, Step: limit}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Step: limit}))
 			if r := n.reading(); r != (core.StepReading{Step: limit + 1, Base: (limit + 1) << core.StepBits, Clock: n.now.Token()}) {
 				n.Errorf("unexpected record %+v", r)
 			}
@@ -467,24 +467,24 @@ func TestLeavingQuarantine(t *testing.T) {
 			n.granted(fresh, 41<<core.StepBits+1)
 		}),
 		"readers also get raised tokens": after(maxTTL, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q, Step: limit}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Step: limit}))
 			n.granted(acquire(2, 1, shared), 41<<core.StepBits+1)
 		}),
 		"a reader that joins others gets a raised token": func(n *node) {
 			n.granted(acquire(1, 1, shared), 0)
-			n.released(raise(core.RaiseOrder{Step: limit}))
+			n.released(raise(core.RaiseRequest{Step: limit}))
 			n.granted(acquire(2, 1, shared), 41<<core.StepBits)
 			n.granted(extend(1, 1), 0)
 		},
 		"tokens resume above the store's step and clock": after(3*core.StepPeriod, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q}))
+			n.released(raise(core.RaiseRequest{Quarantine: q}))
 			if r := n.reading(); r.Step != step+4 {
 				n.Errorf("step %d, want %d", r.Step, step+4)
 			}
 		}),
 		"a raise is rejected before the quarantine elapses": after(maxTTL-time.Microsecond, func(n *node, q string) {
 			for _, alone := range []bool{false, true} {
-				a := n.do(raise(core.RaiseOrder{Quarantine: q, Step: limit, Alone: alone}))
+				a := n.do(raise(core.RaiseRequest{Quarantine: q, Step: limit, Alone: alone}))
 				if a.Outcome != core.Quarantined || a.Left != time.Microsecond {
 					n.Errorf("alone %v: %s, left %v; want quarantined, 1µs", alone, a.Outcome, a.Left)
 				}
@@ -494,13 +494,13 @@ func TestLeavingQuarantine(t *testing.T) {
 			n.store.Restart(n.store, "run3")
 			n.reading()
 			n.advance(maxTTL)
-			n.quarantined(raise(core.RaiseOrder{Quarantine: q, Step: limit}))
+			n.quarantined(raise(core.RaiseRequest{Quarantine: q, Step: limit}))
 			n.quarantined(acquire(2, 1))
 		}),
 		"a duplicate raise has no effect": after(maxTTL, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q, Step: limit}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Step: limit}))
 			before := n.reading()
-			if a := n.do(raise(core.RaiseOrder{Quarantine: q, Step: limit + 9})); a.Outcome != core.NotHeld {
+			if a := n.do(raise(core.RaiseRequest{Quarantine: q, Step: limit + 9})); a.Outcome != core.NotHeld {
 				n.Errorf("the second raise = %s, want not held", a.Outcome)
 			}
 			if r := n.reading(); r != before {
@@ -511,7 +511,7 @@ func TestLeavingQuarantine(t *testing.T) {
 			n.store.Forget("run3") // also the record, so that only the clock counts
 			q := n.reading().Quarantine
 			n.advance(maxTTL)
-			n.released(raise(core.RaiseOrder{Quarantine: q, Alone: true}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Alone: true}))
 			r := n.reading()
 			want := start + (2*maxTTL.Milliseconds())<<core.StepBits/core.StepPeriod.Milliseconds()
 			if r.Base != want || r.Step != step {
@@ -519,40 +519,40 @@ func TestLeavingQuarantine(t *testing.T) {
 			}
 		}),
 		"without a quorum, tokens exceed those of responding stores": after(maxTTL, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q, Step: limit, Alone: true}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Step: limit, Alone: true}))
 			if r := n.reading(); r.Base != (limit+1)<<core.StepBits || r.Step != limit+1 {
 				n.Errorf("unexpected record %+v", r)
 			}
 		}),
 		"an operator can end the quarantine early": after(0, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q, Fresh: true}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Fresh: true}))
 			n.released(release(1, 1))
 			n.granted(acquire(2, 1), 10)
 		}),
 		"declaring data loss is idempotent": after(0, func(n *node, q string) {
-			n.released(raise(core.RaiseOrder{Quarantine: q, Fresh: true}))
+			n.released(raise(core.RaiseRequest{Quarantine: q, Fresh: true}))
 			n.advance(time.Second)
-			n.released(raise(core.RaiseOrder{Forgotten: true}))
+			n.released(raise(core.RaiseRequest{Forgotten: true}))
 			n.quarantined(acquire(2, 1))
 			first := n.reading().Quarantine
 			if first == q {
 				n.Error("two quarantines have the same identifier")
 			}
 			n.advance(time.Second)
-			n.quarantined(raise(core.RaiseOrder{Forgotten: true})) // delivered twice
+			n.quarantined(raise(core.RaiseRequest{Forgotten: true})) // delivered twice
 			if r := n.reading(); r.Quarantine != first {
 				n.Errorf("a duplicate request started quarantine %q, replacing %q", r.Quarantine, first)
 			}
 		}),
 		"a voting store can be raised": func(n *node) {
 			n.granted(acquire(1, 1), 1)
-			n.released(raise(core.RaiseOrder{Step: limit}))
+			n.released(raise(core.RaiseRequest{Step: limit}))
 			n.released(release(1, 1))
 			n.granted(acquire(2, 1), 41<<core.StepBits+1)
 		},
 		"a raise that would exhaust the tokens is rejected": after(maxTTL, func(n *node, q string) {
 			for _, s := range []int64{-1, core.TokenLimit>>core.StepBits - 1, 1 << 62} {
-				n.invalid(raise(core.RaiseOrder{Quarantine: q, Step: s}))
+				n.invalid(raise(core.RaiseRequest{Quarantine: q, Step: s}))
 			}
 		}),
 	})
@@ -566,7 +566,7 @@ func TestTokensIncreaseAfterRapidRepeatedDataLoss(t *testing.T) {
 		n.store.Forget(run)
 		name := n.reading().Quarantine
 		n.advance(maxTTL)
-		n.released(raise(core.RaiseOrder{Quarantine: name, Alone: true}))
+		n.released(raise(core.RaiseRequest{Quarantine: name, Alone: true}))
 		a := n.do(acquire(1, 1))
 		if a.Outcome != core.Granted || a.Token <= last {
 			t.Fatalf("after %s: %s, token %d; want above %d", run, a.Outcome, a.Token, last)
@@ -585,13 +585,13 @@ func TestUnusedServerMaySkipQuarantine(t *testing.T) {
 		}
 		return r.Quarantine
 	}
-	leave := func(q string) core.Request { return raise(core.RaiseOrder{Quarantine: q, Alone: true, Unused: true}) }
+	leave := func(q string) core.Request { return raise(core.RaiseRequest{Quarantine: q, Alone: true, Unused: true}) }
 	cases(t, map[string]func(*node){
 		"leaves quarantine early with tokens above earlier ones": func(n *node) {
 			n.advance(10 * time.Minute)
 			q := unused(n)
 			n.quarantined(acquire(1, 1))
-			n.quarantined(raise(core.RaiseOrder{Quarantine: q, Alone: true}))
+			n.quarantined(raise(core.RaiseRequest{Quarantine: q, Alone: true}))
 			n.released(leave(q))
 			n.granted(acquire(1, 1), 2<<core.StepBits+1)
 			if n.reading().Unused {

@@ -11,12 +11,12 @@ import (
 type Store struct {
 	Server string // identifies the server in every response
 	Record Record
-	names  []named // sorted by key
+	keys   []keyEntry // sorted by key
 }
 
-type named struct {
-	key  string
-	name Name
+type keyEntry struct {
+	key   string
+	state KeyState
 }
 
 // NewStore returns a store that has just been created.
@@ -25,71 +25,71 @@ func NewStore(member, server, run string, now Time) *Store {
 }
 
 // Apply executes a request.
-func (s *Store) Apply(req core.Request, now Time) core.Answer {
-	a, _ := s.Carry(req, now)
+func (s *Store) Apply(req core.Request, now Time) core.Response {
+	a, _ := s.ApplyWithWakes(req, now)
 	return a
 }
 
-// Carry is like Apply, but also returns the notifications for the key's watchers.
-func (s *Store) Carry(req core.Request, now Time) (core.Answer, []core.Wake) {
-	var name *Name
+// ApplyWithWakes is like Apply, but also returns the notifications for the key's watchers.
+func (s *Store) ApplyWithWakes(req core.Request, now Time) (core.Response, []core.Wake) {
+	var state *KeyState
 	if !OfRecord(req.Verb) {
-		name = s.name(req.Key)
+		state = s.keyState(req.Key)
 	}
-	a, wakes := Carry(&s.Record, name, req, now)
+	a, wakes := ApplyWithWakes(&s.Record, state, req, now)
 	a.Server = s.Server
 	if req.Scan && a.Outcome == core.Granted {
 		a.Step.Ceiling = 1
-		for i := range s.names {
-			a.Step.Ceiling = max(a.Step.Ceiling, s.names[i].name.Counter+1)
+		for i := range s.keys {
+			a.Step.Ceiling = max(a.Step.Ceiling, s.keys[i].state.Counter+1)
 		}
 	}
 	return a, wakes
 }
 
-// Peek returns a copy of a key's state, which may contain expired votes; see [Name.Live].
-func (s *Store) Peek(key string) Name {
+// Peek returns a copy of a key's state, which may contain expired votes; see [KeyState.Live].
+func (s *Store) Peek(key string) KeyState {
 	if i, ok := s.find(key); ok {
-		return s.names[i].name.Clone()
+		return s.keys[i].state.Clone()
 	}
-	return Name{}
+	return KeyState{}
 }
 
-// Look is like Peek but does not copy. The result must not be modified and is valid until the next
+// View is like Peek but does not copy. The result must not be modified and is valid until the next
 // request. It is nil if the store has no state for the key.
-func (s *Store) Look(key string) *Name {
+func (s *Store) View(key string) *KeyState {
 	if i, ok := s.find(key); ok {
-		return &s.names[i].name
+		return &s.keys[i].state
 	}
 	return nil
 }
 
-// Names returns the number of stored keys.
-func (s *Store) Names() int { return len(s.names) }
+// NumKeys returns the number of stored keys.
+func (s *Store) NumKeys() int { return len(s.keys) }
 
 // Sweep removes idle keys.
 func (s *Store) Sweep(now Time) {
 	s.Record.Advance(now)
-	s.names = slices.DeleteFunc(s.names, func(n named) bool { return n.name.Idle(&s.Record, now) })
+	s.keys = slices.DeleteFunc(s.keys, func(n keyEntry) bool { return n.state.Idle(&s.Record, now) })
 }
 
 // Drop deletes a key's votes but keeps its counter, as an operator would to free a stuck lock.
 func (s *Store) Drop(key string) {
 	if i, ok := s.find(key); ok {
-		s.names[i].name.Votes = nil
+		s.keys[i].state.Votes = nil
 	}
 }
 
 // Evict deletes all of a key's state, including its counter, as a server does under memory pressure.
 func (s *Store) Evict(key string) {
 	if i, ok := s.find(key); ok {
-		s.names = slices.Delete(s.names, i, i+1)
+		s.keys = slices.Delete(s.keys, i, i+1)
 	}
 }
 
 // Expire removes the keys that a server would expire on its own by now.
 func (s *Store) Expire(now Time) {
-	s.names = slices.DeleteFunc(s.names, func(n named) bool { return n.name.IdleAt() <= now })
+	s.keys = slices.DeleteFunc(s.keys, func(n keyEntry) bool { return n.state.IdleAt() <= now })
 }
 
 // Forget discards all data, including the record, and starts the given run. The next request
@@ -108,21 +108,21 @@ func (s *Store) Restart(old *Store, run string) {
 // Clone returns a Store that shares no memory with s.
 func (s *Store) Clone() *Store {
 	c := *s
-	c.names = make([]named, len(s.names))
-	for i := range s.names {
-		c.names[i] = named{s.names[i].key, s.names[i].name.Clone()}
+	c.keys = make([]keyEntry, len(s.keys))
+	for i := range s.keys {
+		c.keys[i] = keyEntry{s.keys[i].key, s.keys[i].state.Clone()}
 	}
 	return &c
 }
 
 func (s *Store) find(key string) (int, bool) {
-	return slices.BinarySearchFunc(s.names, key, func(n named, key string) int { return strings.Compare(n.key, key) })
+	return slices.BinarySearchFunc(s.keys, key, func(n keyEntry, key string) int { return strings.Compare(n.key, key) })
 }
 
-func (s *Store) name(key string) *Name {
+func (s *Store) keyState(key string) *KeyState {
 	i, ok := s.find(key)
 	if !ok {
-		s.names = slices.Insert(s.names, i, named{key: key})
+		s.keys = slices.Insert(s.keys, i, keyEntry{key: key})
 	}
-	return &s.names[i].name
+	return &s.keys[i].state
 }

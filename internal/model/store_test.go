@@ -84,7 +84,7 @@ func (m *machine) checkQueue(t *rapid.T, key string) {
 func (m *machine) apply(t *rapid.T, req core.Request) {
 	pre := m.store.Peek(req.Key)
 	live := slices.Clone(pre.Live(&m.store.Record, maxTTL, m.now))
-	standing, clone := m.store.Record.Standing, m.store.Clone()
+	votingState, clone := m.store.Record.Standing, m.store.Clone()
 	a := m.store.Apply(req, m.now)
 	if b := clone.Apply(req, m.now); a != b || !bytes.Equal(encode(m.store), encode(clone)) {
 		t.Fatalf("the same request on the same state had different results: %+v and %+v", a, b)
@@ -116,8 +116,8 @@ func (m *machine) apply(t *rapid.T, req core.Request) {
 		t.Fatalf("extended %s, which has no vote among %+v", req.Owner, live)
 	case req.Verb == core.Acquire:
 		m.checkGrant(t, req, a, own, &pre)
-		if standing != model.Voting && req.Kind != core.Repair && (req.Kind != core.Convert || req.Mode != core.Shared) {
-			t.Fatalf("a vote was granted although the store's standing was %d", standing)
+		if votingState != model.Voting && req.Kind != core.Repair && (req.Kind != core.Convert || req.Mode != core.Shared) {
+			t.Fatalf("a vote was granted although the store's standing was %d", votingState)
 		}
 	}
 	if a.Outcome == core.Granted && req.Verb != core.Release {
@@ -126,12 +126,12 @@ func (m *machine) apply(t *rapid.T, req core.Request) {
 }
 
 // checkGrant checks a granted Acquire against earlier tokens.
-func (m *machine) checkGrant(t *rapid.T, req core.Request, a core.Answer, own *model.Vote, pre *model.Name) {
+func (m *machine) checkGrant(t *rapid.T, req core.Request, a core.Response, own *model.Vote, pre *model.KeyState) {
 	if own != nil && own.Owner.Attempt > req.Owner.Attempt {
 		t.Fatalf("attempt %d replaced the later attempt %d", req.Owner.Attempt, own.Owner.Attempt)
 	}
-	for _, tomb := range pre.Tombs {
-		if tomb.ID == req.Owner.ID && tomb.Attempt >= req.Owner.Attempt && tomb.Until > m.now {
+	for _, tombstone := range pre.Tombs {
+		if tombstone.ID == req.Owner.ID && tombstone.Attempt >= req.Owner.Attempt && tombstone.Until > m.now {
 			t.Fatalf("attempt %d was granted despite its tombstone", req.Owner.Attempt)
 		}
 	}
@@ -157,7 +157,7 @@ func (m *machine) checkGrant(t *rapid.T, req core.Request, a core.Answer, own *m
 }
 
 // checkStoredVote records a grant, and checks that the vote lasts long enough.
-func (m *machine) checkStoredVote(t *rapid.T, req core.Request, a core.Answer, own *model.Vote, after []model.Vote) {
+func (m *machine) checkStoredVote(t *rapid.T, req core.Request, a core.Response, own *model.Vote, after []model.Vote) {
 	now := find(after, req.Owner.ID)
 	if now == nil || now.Owner != req.Owner || now.Token != a.Token || now.Until < m.now.Add(req.TTL) || a.TTL != now.Until.Sub(m.now) {
 		t.Fatalf("response %+v does not match the stored vote %+v", a, now)
@@ -227,7 +227,7 @@ func TestStoreMaintainsInvariants(t *testing.T) {
 			},
 			"leave quarantine": func(t *rapid.T) {
 				q := m.store.Apply(readStep(), m.now).Step.Quarantine
-				o := core.RaiseOrder{Quarantine: q, Step: step, Alone: rapid.Bool().Draw(t, "alone"), Fresh: rapid.Bool().Draw(t, "fresh")}
+				o := core.RaiseRequest{Quarantine: q, Step: step, Alone: rapid.Bool().Draw(t, "alone"), Fresh: rapid.Bool().Draw(t, "fresh")}
 				m.store.Apply(raise(o), m.now)
 			},
 		})

@@ -15,13 +15,13 @@ func (s *Store) check(v request.Verb, r *quorum.Request) error {
 		err = fmt.Errorf("%w: the store has no wait queue (wait mode %v)", quorum.ErrUnsupported, r.Wait)
 	}
 	if err != nil {
-		return s.refused(err)
+		return s.rejected(err)
 	}
 	return nil
 }
 
-// refused returns the error for a request that had no effect and never will.
-func (s *Store) refused(err error) error {
+// rejected returns the error for a request that had no effect and never will.
+func (s *Store) rejected(err error) error {
 	return quorum.Undelivered(fmt.Errorf("store %s: %w", s.name, err))
 }
 
@@ -59,7 +59,7 @@ func wake(w core.Wake) quorum.Wake {
 }
 
 // Grant converts a model response to a grant from the given server.
-func Grant(a *core.Answer, server string) quorum.Grant {
+func Grant(a *core.Response, server string) quorum.Grant {
 	return quorum.Grant{
 		Token:    a.Token,
 		TTL:      a.TTL,
@@ -72,7 +72,7 @@ func Grant(a *core.Answer, server string) quorum.Grant {
 }
 
 // Refusal converts a model response to an error, which is nil if the request was granted.
-func Refusal(a *core.Answer, server string) error {
+func Refusal(a *core.Response, server string) error {
 	switch a.Outcome {
 	case core.Granted:
 		return nil
@@ -97,7 +97,7 @@ func Refusal(a *core.Answer, server string) error {
 }
 
 // grant converts a model response to a grant.
-func (s *Store) grant(a core.Answer) quorum.Grant {
+func (s *Store) grant(a core.Response) quorum.Grant {
 	if !s.limits.Queues {
 		a.Ticket = 0
 	}
@@ -105,9 +105,9 @@ func (s *Store) grant(a core.Answer) quorum.Grant {
 }
 
 // rejection converts a model response to an error, which is nil if the request was granted.
-func (s *Store) rejection(a core.Answer) error {
+func (s *Store) rejection(a core.Response) error {
 	if a.Outcome == core.Undelivered {
-		return s.refused(fmt.Errorf("%w: %s", quorum.ErrInvalidOption, a.Reason))
+		return s.rejected(fmt.Errorf("%w: %s", quorum.ErrInvalidOption, a.Reason))
 	}
 	if !s.limits.Queues {
 		a.Ticket = 0

@@ -5,7 +5,7 @@ import "sync"
 // Position is a point in a server's history. It increases with every write, and decreases only
 // when an older state, such as a backup, is restored.
 type Position struct {
-	Life  int64  // number of detected data losses; stored in the record
+	Life  int64  // generation: the number of detected data losses; stored in the record
 	Index uint64 // the server's own count of writes
 }
 

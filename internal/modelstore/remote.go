@@ -118,7 +118,7 @@ func Failed(err error) Backend { return failed{err} }
 
 type failed struct{ err error }
 
-type decision = func(rec *model.Record, name *model.Name, now model.Time)
+type decision = func(rec *model.Record, state *model.KeyState, now model.Time)
 
 func (f failed) Update(context.Context, string, decision) error { return f.err }
 func (f failed) View(context.Context, string, decision) error   { return f.err }

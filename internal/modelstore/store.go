@@ -15,24 +15,24 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// Backend stores a store's record and a Name for each key.
+// Backend stores a store's record and a KeyState for each key.
 //
 // After an error the outcome is unknown, unless the error is wrapped by quorum.Undelivered, which
 // means that nothing was or will be written. Every wait must end when ctx is canceled.
 type Backend interface {
 	// Update calls f with the record and the key's state, and atomically writes f's changes. When
 	// it returns, the result is as durable as the backend can make it. An unused key has the zero
-	// Name. If key is empty, the call concerns only the record and name is nil. f must not retain
+	// KeyState. If key is empty, the call concerns only the record and state is nil. f must not retain
 	// either pointer. After a conflict, Update may call f again with fresh data; only the last
 	// call takes effect.
-	Update(ctx context.Context, key string, f func(rec *model.Record, name *model.Name, now model.Time)) error
+	Update(ctx context.Context, key string, f func(rec *model.Record, state *model.KeyState, now model.Time)) error
 	// View is like Update but discards f's changes.
-	View(ctx context.Context, key string, f func(rec *model.Record, name *model.Name, now model.Time)) error
+	View(ctx context.Context, key string, f func(rec *model.Record, state *model.KeyState, now model.Time)) error
 }
 
-// Teller is implemented by backends that notify a key's watchers. Tell is called after the change
+// Notifier is implemented by backends that notify a key's watchers. Tell is called after the change
 // has been written.
-type Teller interface {
+type Notifier interface {
 	Tell(key string, wakes []quorum.Wake)
 }
 
@@ -126,7 +126,7 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
 	r.Key = ""
 	req := Request(core.Raise, &r)
-	req.Raise = core.RaiseOrder(o)
+	req.Raise = core.RaiseRequest(o)
 	a, err := s.apply(ctx, req)
 	if err != nil {
 		return err
@@ -146,9 +146,9 @@ func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, er
 	defer cancel()
 	state := quorum.State{Server: s.server}
 	var mismatch error
-	err = s.backend.View(ctx, r.Key, func(rec *model.Record, name *model.Name, now model.Time) {
+	err = s.backend.View(ctx, r.Key, func(rec *model.Record, name *model.KeyState, now model.Time) {
 		if !rec.Admits(uint64(r.Set)) {
-			mismatch = s.rejection(core.Answer{Outcome: core.Mismatch, Sets: rec.Sets(), Reason: "it serves " + rec.Sets().String()})
+			mismatch = s.rejection(core.Response{Outcome: core.Mismatch, Sets: rec.Sets(), Reason: "it serves " + rec.Sets().String()})
 			return
 		}
 		state.Quarantine = rec.Standing != model.Voting
@@ -176,7 +176,7 @@ func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, er
 }
 
 // AddWaiting adds the key's waiters and forcibly removed owners to state.
-func AddWaiting(state *quorum.State, name *model.Name) {
+func AddWaiting(state *quorum.State, name *model.KeyState) {
 	if state.Waiting = len(name.Queue); state.Waiting > 0 {
 		state.WaitingSince = time.UnixMicro(name.Queue[0].Ticket)
 	}
@@ -190,53 +190,53 @@ func AddWaiting(state *quorum.State, name *model.Name) {
 
 // exchange holds a request and its response in a single allocation.
 type exchange struct {
-	member string // the store's name
-	req    core.Request
-	answer core.Answer
-	wakes  []core.Wake
+	member   string // the store's name
+	req      core.Request
+	response core.Response
+	wakes    []core.Wake
 }
 
-func (s *Store) apply(ctx context.Context, req core.Request) (core.Answer, error) {
+func (s *Store) apply(ctx context.Context, req core.Request) (core.Response, error) {
 	ctx, cancel, err := s.bound(ctx, req.Limit)
 	if err != nil {
-		return core.Answer{}, err
+		return core.Response{}, err
 	}
 	defer cancel()
 	x := &exchange{member: s.name, req: req}
 	if err := s.backend.Update(ctx, req.Key, x.apply); err != nil {
-		return core.Answer{}, err
+		return core.Response{}, err
 	}
-	if teller, ok := s.backend.(Teller); ok && len(x.wakes) > 0 {
+	if notifier, ok := s.backend.(Notifier); ok && len(x.wakes) > 0 {
 		wakes := make([]quorum.Wake, len(x.wakes))
 		for i, w := range x.wakes {
 			wakes[i] = wake(w)
 		}
-		teller.Tell(req.Key, wakes)
+		notifier.Tell(req.Key, wakes)
 	}
-	return x.answer, nil
+	return x.response, nil
 }
 
 // apply runs the model, unless the record belongs to another member of the set. A directory
 // that is opened under two names would otherwise have two votes.
-func (x *exchange) apply(rec *model.Record, name *model.Name, now model.Time) {
+func (x *exchange) apply(rec *model.Record, state *model.KeyState, now model.Time) {
 	if rec.Member == "" {
 		rec.Member = x.member
 	}
 	if rec.Member != x.member {
-		x.answer = core.Answer{
+		x.response = core.Response{
 			Outcome: core.Mismatch,
 			Clean:   true, // the store has no state under this store name
 			Reason:  fmt.Sprintf("the store was initialized with the name %q but opened as %q", rec.Member, x.member),
 		}
 		return
 	}
-	x.answer, x.wakes = model.Carry(rec, name, x.req, now)
+	x.response, x.wakes = model.ApplyWithWakes(rec, state, x.req, now)
 }
 
 // bound applies the call timeout. An in-process store needs none, because it waits only for a mutex.
 func (s *Store) bound(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc, error) {
 	if err := ctx.Err(); err != nil {
-		return ctx, nil, s.refused(err)
+		return ctx, nil, s.rejected(err)
 	}
 	if limit <= 0 || s.limits.Reach == quorum.ReachProcess {
 		return ctx, func() {}, nil
@@ -267,10 +267,10 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 	r.Key = ""
 	req := Request(core.Serve, &r)
 	if len(from) > 2 || len(to) > 2 || len(to) == 0 {
-		return s.refused(fmt.Errorf("%w: cannot switch to %d quorum configurations from %d: a store must have one or two",
+		return s.rejected(fmt.Errorf("%w: cannot switch to %d quorum configurations from %d: a store must have one or two",
 			quorum.ErrInvalidOption, len(to), len(from)))
 	}
-	req.Serve = &core.ServeOrder{From: sets(from), To: sets(to)}
+	req.Serve = &core.ServeRequest{From: sets(from), To: sets(to)}
 	a, err := s.apply(ctx, req)
 	if err != nil {
 		return err

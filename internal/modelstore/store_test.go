@@ -19,33 +19,33 @@ const maxTTL = time.Minute
 // memoryBackend is an in-memory backend that records the context and keys of its calls.
 type memoryBackend struct {
 	record model.Record
-	names  map[string]*model.Name
+	names  map[string]*model.KeyState
 	now    model.Time
 	err    error
 	ctx    context.Context
 	keys   []string
 }
 
-func (v *memoryBackend) Update(ctx context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (v *memoryBackend) Update(ctx context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	v.ctx, v.keys = ctx, append(v.keys, key)
 	if v.err != nil {
 		return v.err
 	}
 	name := v.names[key]
 	if name == nil && key != "" {
-		name = &model.Name{}
+		name = &model.KeyState{}
 		v.names[key] = name
 	}
 	f(&v.record, name, v.now)
 	return nil
 }
 
-func (v *memoryBackend) View(ctx context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (v *memoryBackend) View(ctx context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	v.ctx = ctx
 	if v.err != nil {
 		return v.err
 	}
-	record, name := v.record, model.Name{}
+	record, name := v.record, model.KeyState{}
 	if n := v.names[key]; n != nil {
 		name = n.Clone()
 	}
@@ -55,7 +55,7 @@ func (v *memoryBackend) View(ctx context.Context, key string, f func(*model.Reco
 
 func newStore(limits quorum.Limits) (*modelstore.Store, *memoryBackend) {
 	now := model.Time(1_800_000_000_000_000)
-	v := &memoryBackend{record: model.NewRecord("a", "run", now), names: map[string]*model.Name{}, now: now}
+	v := &memoryBackend{record: model.NewRecord("a", "run", now), names: map[string]*model.KeyState{}, now: now}
 	return modelstore.New("a", limits, "server 1", v), v
 }
 

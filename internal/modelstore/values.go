@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
-// Text is a consistent snapshot of a lock value and the store's record, for a [quorum.ValueStore].
-type Text[Version any] struct {
+// ValueSnapshot is a consistent snapshot of a lock value and the store's record, for a [quorum.ValueStore].
+type ValueSnapshot[Version any] struct {
 	Record   model.Record
 	Complete int64 // the record's base at which the store's values were last complete
 	Text     string
@@ -21,20 +21,20 @@ type Text[Version any] struct {
 }
 
 // now returns the value, or "" if it has expired.
-func (t *Text[Version]) now() string {
+func (t *ValueSnapshot[Version]) now() string {
 	if t.Record.Step > t.End {
 		return ""
 	}
 	return t.Text
 }
 
-// TextServer is the interface through which [Texts] uses a server that cannot run client code.
-type TextServer[Version any] interface {
+// ValueServer is the interface through which [ValueCache] uses a server that cannot run client code.
+type ValueServer[Version any] interface {
 	// ReadText reads a key's value.
-	ReadText(ctx context.Context, name string) (*Text[Version], error)
+	ReadText(ctx context.Context, name string) (*ValueSnapshot[Version], error)
 	// WriteText replaces the value and returns the new snapshot. It returns nil without writing if
 	// the value or the record has changed since before was read.
-	WriteText(ctx context.Context, name string, before *Text[Version], text string, end int64) (*Text[Version], error)
+	WriteText(ctx context.Context, name string, before *ValueSnapshot[Version], text string, end int64) (*ValueSnapshot[Version], error)
 	// CleanTexts removes expired values in the background.
 	CleanTexts()
 }
@@ -44,15 +44,15 @@ const (
 	writesPerCleanup = 64  // on average, one in this many writes triggers a cleanup
 )
 
-// Texts implements SwapValue for a [quorum.ValueStore]. It caches the values that it reads, so
+// ValueCache implements SwapValue for a [quorum.ValueStore]. It caches the values that it reads, so
 // that a subsequent write takes one round trip. The zero value is ready to use.
-type Texts[Version any] struct {
+type ValueCache[Version any] struct {
 	mu    sync.Mutex
-	known map[string]*Text[Version]
+	known map[string]*ValueSnapshot[Version]
 }
 
 // Swap implements [quorum.ValueStore.SwapValue]. now is the local wall-clock time.
-func (t *Texts[Version]) Swap(ctx context.Context, s TextServer[Version], r *quorum.Request, old, put string, now model.Time) (string, bool, error) {
+func (t *ValueCache[Version]) Swap(ctx context.Context, s ValueServer[Version], r *quorum.Request, old, put string, now model.Time) (string, bool, error) {
 	found, err := t.swap(ctx, s, r, old, put, now)
 	if err != nil {
 		return "", false, err
@@ -62,7 +62,7 @@ func (t *Texts[Version]) Swap(ctx context.Context, s TextServer[Version], r *quo
 }
 
 // swap returns the server's resulting state. It never responds from the cache alone.
-func (t *Texts[Version]) swap(ctx context.Context, s TextServer[Version], r *quorum.Request, old, put string, now model.Time) (*Text[Version], error) {
+func (t *ValueCache[Version]) swap(ctx context.Context, s ValueServer[Version], r *quorum.Request, old, put string, now model.Time) (*ValueSnapshot[Version], error) {
 	found := t.take(r.Key)
 	for {
 		if found != nil && found.Record.Admits(uint64(r.Set)) && found.now() == old && put != old {
@@ -94,7 +94,7 @@ func lastStep(rec *model.Record, now model.Time, keep time.Duration) int64 {
 	return max(rec.Step, int64(now)/core.StepPeriod.Microseconds()) + 1 + int64(keep/core.StepPeriod)
 }
 
-func (t *Texts[Version]) take(name string) *Text[Version] {
+func (t *ValueCache[Version]) take(name string) *ValueSnapshot[Version] {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := t.known[name]
@@ -102,11 +102,11 @@ func (t *Texts[Version]) take(name string) *Text[Version] {
 	return found
 }
 
-func (t *Texts[Version]) remember(name string, found *Text[Version]) {
+func (t *ValueCache[Version]) remember(name string, found *ValueSnapshot[Version]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.known == nil || len(t.known) == maxCachedValues {
-		t.known = map[string]*Text[Version]{}
+		t.known = map[string]*ValueSnapshot[Version]{}
 	}
 	t.known[name] = found
 }

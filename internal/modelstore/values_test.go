@@ -14,19 +14,19 @@ import (
 
 // fakeServer is a server with one value. Its version counts the writes.
 type fakeServer struct {
-	modelstore.Text[int]
+	modelstore.ValueSnapshot[int]
 	reads, writes, cleaned int
 	beforeWrite            func()
 	err                    error
 }
 
-func (f *fakeServer) ReadText(context.Context, string) (*modelstore.Text[int], error) {
+func (f *fakeServer) ReadText(context.Context, string) (*modelstore.ValueSnapshot[int], error) {
 	f.reads++
-	found := f.Text
+	found := f.ValueSnapshot
 	return &found, f.err
 }
 
-func (f *fakeServer) WriteText(_ context.Context, _ string, before *modelstore.Text[int], text string, end int64) (*modelstore.Text[int], error) {
+func (f *fakeServer) WriteText(_ context.Context, _ string, before *modelstore.ValueSnapshot[int], text string, end int64) (*modelstore.ValueSnapshot[int], error) {
 	f.writes++
 	if f.beforeWrite != nil {
 		f.beforeWrite()
@@ -34,9 +34,9 @@ func (f *fakeServer) WriteText(_ context.Context, _ string, before *modelstore.T
 	if before.Version != f.Version {
 		return nil, f.err
 	}
-	f.Text.Text, f.End = text, end
+	f.ValueSnapshot.Text, f.End = text, end
 	f.Version++
-	found := f.Text
+	found := f.ValueSnapshot
 	return &found, f.err
 }
 
@@ -46,7 +46,7 @@ const valueStep = 5_000_000
 
 func newFakeServer(text string) *fakeServer {
 	f := &fakeServer{}
-	f.Text.Text, f.End = text, valueStep+100
+	f.ValueSnapshot.Text, f.End = text, valueStep+100
 	f.Record = model.Record{Standing: model.Voting, Step: valueStep, Serving: 1, Serves: [2]uint64{7}}
 	return f
 }
@@ -64,7 +64,7 @@ func TestSwapReadsOnlyWhenNecessary(t *testing.T) {
 		"read":                                {text: "a", want: "a", reads: 1},
 		"written in one round trip":           {text: "a", old: "a", put: "b", want: "b", writes: 1},
 		"different value":                     {text: "a", old: "x", put: "b", want: "a", reads: 1},
-		"changed since it was read":           {text: "a", old: "a", put: "b", change: func(f *fakeServer) { f.Text.Text = "c"; f.Version++ }, want: "c", reads: 1, writes: 1},
+		"changed since it was read":           {text: "a", old: "a", put: "b", change: func(f *fakeServer) { f.ValueSnapshot.Text = "c"; f.Version++ }, want: "c", reads: 1, writes: 1},
 		"only the record changed":             {text: "a", old: "a", put: "b", change: func(f *fakeServer) { f.Version++ }, want: "b", reads: 1, writes: 2},
 		"expired value":                       {text: "a", put: "b", change: func(f *fakeServer) { f.Record.Step += 101; f.Version++ }, want: "b", reads: 1, writes: 1},
 		"value about to expire":               {text: "a", put: "b", change: func(f *fakeServer) { f.Record.Step += 100 }, want: "a", reads: 1},
@@ -73,7 +73,7 @@ func TestSwapReadsOnlyWhenNecessary(t *testing.T) {
 		"store that has recovered its values": {text: "a", change: func(f *fakeServer) { f.Record.Base, f.Complete = 9, 9 }, want: "a", reads: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, values := newFakeServer(tc.text), modelstore.Texts[int]{}
+			f, values := newFakeServer(tc.text), modelstore.ValueCache[int]{}
 			r := &quorum.Request{Key: "k", Set: 7, Keep: time.Hour}
 			if _, _, err := values.Swap(t.Context(), f, r, "", "", timeOfStep(valueStep)); err != nil {
 				t.Fatal(err)
@@ -91,7 +91,7 @@ func TestSwapReadsOnlyWhenNecessary(t *testing.T) {
 }
 
 func TestSwapRejectsADifferentConfiguration(t *testing.T) {
-	f, values := newFakeServer("a"), modelstore.Texts[int]{}
+	f, values := newFakeServer("a"), modelstore.ValueCache[int]{}
 	for _, put := range []string{"", "b"} {
 		_, _, err := values.Swap(t.Context(), f, &quorum.Request{Key: "k", Set: 8}, "a", put, 0)
 		if quorum.OutcomeOf(err) != quorum.OutcomeMismatch || f.writes > 0 {
@@ -103,7 +103,7 @@ func TestSwapRejectsADifferentConfiguration(t *testing.T) {
 // A value that was written while the store's step was far behind survives when the step catches up.
 func TestValueOutlivesALaggingHighWaterMark(t *testing.T) {
 	for _, wall := range []int64{0, valueStep, valueStep + 50_000} {
-		f, values := newFakeServer(""), modelstore.Texts[int]{}
+		f, values := newFakeServer(""), modelstore.ValueCache[int]{}
 		r := &quorum.Request{Key: "k", Set: 7, Keep: time.Hour}
 		if _, _, err := values.Swap(t.Context(), f, r, "", "b", timeOfStep(wall)+1); err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func TestValueOutlivesALaggingHighWaterMark(t *testing.T) {
 }
 
 func TestWritesTriggerCleanup(t *testing.T) {
-	f, values := newFakeServer(""), modelstore.Texts[int]{}
+	f, values := newFakeServer(""), modelstore.ValueCache[int]{}
 	r, old := &quorum.Request{Key: "k", Set: 7, Keep: time.Hour}, ""
 	for range 5000 {
 		put := old + "x"

@@ -67,7 +67,7 @@ func (l *Lease) checkValidity() {
 	if until == l.validUntil {
 		return
 	}
-	w := l.c.w
+	sim := l.c.sim
 	grew, before := until > l.validUntil, l.validUntil
 	l.validUntil = until
 	if until == -core.Never {
@@ -75,13 +75,13 @@ func (l *Lease) checkValidity() {
 		return
 	}
 	if grew && before > 0 && before <= l.c.Now() {
-		w.violate(AfterEnd, l.key, "lease %d of client %d is held again after it expired", l.serial, l.c.id)
+		sim.violate(AfterEnd, l.key, "lease %d of client %d is held again after it expired", l.serial, l.c.id)
 	}
 	l.until = l.c.clock.due(until)
 	if l.acquired == never {
-		l.acquired, l.token = w.now, l.m.Quorum().Token()
+		l.acquired, l.token = sim.now, l.m.Quorum().Token()
 	}
-	k := w.keys[l.key]
+	k := sim.keys[l.key]
 	if !l.holding {
 		l.holding = true
 		k.holders = append(k.holders, l)
@@ -89,7 +89,7 @@ func (l *Lease) checkValidity() {
 	if grew {
 		l.validitySentAt = l.lastSentAt
 		l.checkRemaining(until)
-		w.checkExclusion(k, l)
+		sim.checkExclusion(k, l)
 	}
 }
 
@@ -98,25 +98,25 @@ func (l *Lease) stopHolding() {
 		return
 	}
 	l.holding = false
-	k := l.c.w.keys[l.key]
+	k := l.c.sim.keys[l.key]
 	k.holders = slices.DeleteFunc(k.holders, func(o *Lease) bool { return o == l })
 }
 
 // checkExclusion checks that no other client believes that it holds a conflicting lock.
-func (w *World) checkExclusion(k *keyState, l *Lease) {
-	if !w.exclusion || l.until <= w.now {
+func (sim *Simulation) checkExclusion(k *keyState, l *Lease) {
+	if !sim.exclusion || l.until <= sim.now {
 		return
 	}
 	for _, o := range k.holders {
-		if o == l || o.until <= w.now || o.mayOverlap() || l.mayOverlap() {
+		if o == l || o.until <= sim.now || o.mayOverlap() || l.mayOverlap() {
 			continue
 		}
 		switch {
 		case o.mode == core.Exclusive && l.mode == core.Exclusive:
-			w.violate(Exclusion, l.key, "lease %d of client %d and lease %d of client %d both hold %s, until %v and %v",
+			sim.violate(Exclusion, l.key, "lease %d of client %d and lease %d of client %d both hold %s, until %v and %v",
 				o.serial, o.c.id, l.serial, l.c.id, k.name, o.until, l.until)
 		case o.mode == core.Exclusive || l.mode == core.Exclusive:
-			w.violate(Sharing, l.key, "lease %d of client %d (%v) and lease %d of client %d (%v) both hold %s",
+			sim.violate(Sharing, l.key, "lease %d of client %d (%v) and lease %d of client %d (%v) both hold %s",
 				o.serial, o.c.id, o.mode, l.serial, l.c.id, l.mode, k.name)
 		}
 	}
@@ -125,41 +125,41 @@ func (w *World) checkExclusion(k *keyState, l *Lease) {
 // checkRemaining checks that the client does not rely on its lease for too long (I7),
 // judged by the requests that it has sent.
 func (l *Lease) checkRemaining(until clock.Instant) {
-	w := l.c.w
-	allowed := l.attemptStart.Add(l.ttl - w.drift(l.ttl))
+	sim := l.c.sim
+	allowed := l.attemptStart.Add(l.ttl - sim.drift(l.ttl))
 	if l.extended > 0 {
-		allowed = max(allowed, l.extended.Add(l.extendTTL-w.drift(l.extendTTL)))
+		allowed = max(allowed, l.extended.Add(l.extendTTL-sim.drift(l.extendTTL)))
 	}
 	if until > allowed {
-		w.violate(Remaining, l.key, "lease %d of client %d remains valid for %v longer than its TTL allows", l.serial, l.c.id, until.Sub(allowed))
+		sim.violate(Remaining, l.key, "lease %d of client %d remains valid for %v longer than its TTL allows", l.serial, l.c.id, until.Sub(allowed))
 	}
 }
 
-func (w *World) drift(ttl time.Duration) time.Duration {
-	return ttl/million*time.Duration(w.cfg.DriftPPM) + w.cfg.DriftFixed
+func (sim *Simulation) drift(ttl time.Duration) time.Duration {
+	return ttl/million*time.Duration(sim.cfg.DriftPPM) + sim.cfg.DriftFixed
 }
 
 // checkToken checks the order of tokens when a lease has been acquired.
-func (w *World) checkToken(l *Lease) {
-	k := w.keys[l.key]
+func (sim *Simulation) checkToken(l *Lease) {
+	k := sim.keys[l.key]
 	above := l.priorExclusiveToken
 	if l.mode == core.Exclusive {
 		above = l.priorToken
-		if other, taken := k.tokens[l.token]; taken && w.order {
-			w.violate(Unique, l.key, "leases %d and %d share token %s", other, l.serial, Token(l.token))
+		if other, taken := k.tokens[l.token]; taken && sim.order {
+			sim.violate(Unique, l.key, "leases %d and %d share token %s", other, l.serial, Token(l.token))
 		}
 		k.tokens[l.token] = l.serial
 		k.maxExclusiveToken = max(k.maxExclusiveToken, l.token)
 	}
-	if l.token <= above && w.order {
-		w.violate(Order, l.key, "lease %d of client %d has token %s, but token %s was held before the acquisition started", l.serial, l.c.id, Token(l.token), Token(above))
+	if l.token <= above && sim.order {
+		sim.violate(Order, l.key, "lease %d of client %d has token %s, but token %s was held before the acquisition started", l.serial, l.c.id, Token(l.token), Token(above))
 	}
 	k.maxToken = max(k.maxToken, l.token)
 }
 
 // checkRequest checks a request of a lease before it is sent.
 func (l *Lease) checkRequest(now clock.Instant, call *core.Call) {
-	w := l.c.w
+	sim := l.c.sim
 	r := &call.Req
 	if r.Wait == core.WaitQueue {
 		l.polls++
@@ -171,26 +171,26 @@ func (l *Lease) checkRequest(now clock.Instant, call *core.Call) {
 	stage, before := l.m.Stage(), l.stage
 	switch {
 	case l.c.closed && !l.releasing:
-		w.violate(AfterEnd, l.key, "client %d sends %v to %s after its locker was closed", l.c.id, r.Verb, StoreName(call.Store))
+		sim.violate(AfterEnd, l.key, "client %d sends %v to %s after its locker was closed", l.c.id, r.Verb, StoreName(call.Store))
 	case l.isUnsolicited(stage, before, call):
-		w.violate(AfterEnd, l.key, "lost lease %d sends an unsolicited %v to %s", l.serial, r.Verb, StoreName(call.Store))
+		sim.violate(AfterEnd, l.key, "lost lease %d sends an unsolicited %v to %s", l.serial, r.Verb, StoreName(call.Store))
 	case r.Verb != core.Release && r.Verb != core.ReadStep && !maySend(stage) && !maySend(before) && !(r.Wait == core.WaitQueue && (stage == core.StageWaiting || before == core.StageWaiting)):
-		w.violate(AfterEnd, l.key, "lease %d is %s but sends %v/%v to %s", l.serial, stageNames[stage], r.Verb, r.Kind, StoreName(call.Store))
+		sim.violate(AfterEnd, l.key, "lease %d is %s but sends %v/%v to %s", l.serial, stageNames[stage], r.Verb, r.Kind, StoreName(call.Store))
 	}
 	for i := range l.pending {
 		if l.pending[i].store == call.Store {
-			w.violate(Messages, l.key, "lease %d has two concurrent calls to %s", l.serial, StoreName(call.Store))
+			sim.violate(Messages, l.key, "lease %d has two concurrent calls to %s", l.serial, StoreName(call.Store))
 		}
 	}
 	switch {
 	case r.Verb == core.Acquire && (r.Kind == core.New || r.Kind == core.Force) && r.Wait != core.WaitQueue && l.beginsAttempt(r, before, stage) && l.attemptStart != now:
-		l.attempt, l.attemptStart, l.lastSentAt = l.m.Quorum().Attempt(), now, w.now
-		w.reportOf(l).Attempts++
+		l.attempt, l.attemptStart, l.lastSentAt = l.m.Quorum().Attempt(), now, sim.now
+		sim.reportOf(l).Attempts++
 	case (r.Verb == core.Extend && !l.m.Quorum().Promoting() || r.Kind == core.Convert) && stage == core.StageHeld && l.extended != now:
-		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, w.now
+		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, sim.now
 		l.rounds++
 	case r.Verb == core.Acquire && r.Kind == core.Repair && stage == core.StageHeld && l.inUndecidedRound():
-		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, w.now // a round may consist of repairs alone
+		l.extended, l.extendTTL, l.lastSentAt = now, r.TTL, sim.now // a round may consist of repairs alone
 	}
 }
 
@@ -206,97 +206,97 @@ func (l *Lease) isUnsolicited(stage, before core.Stage, call *core.Call) bool {
 	return lost && call.Req.Owner.Attempt == l.m.Quorum().Attempt() && !l.grantsAbove.Has(call.Store)
 }
 
-func maySend(s core.Stage) bool { return s == core.StageAsking || s == core.StageHeld }
+func maySend(s core.Stage) bool { return s == core.StageAcquiring || s == core.StageHeld }
 
 // finish makes the final checks.
-func (w *World) finish() {
-	w.report.Elapsed, w.report.Hash = w.now, w.hash
-	if w.cfg.Open || len(w.report.Violations) > 0 || !w.healed {
-		w.report.Hash = w.hash
+func (sim *Simulation) finish() {
+	sim.report.Elapsed, sim.report.Hash = sim.now, sim.hash
+	if sim.cfg.Open || len(sim.report.Violations) > 0 || !sim.healed {
+		sim.report.Hash = sim.hash
 		return
 	}
-	if !w.recovered() {
-		w.violate(Progress, -1, "%v after the last fault: %s", w.now-w.cfg.Duration, w.describeUnrecovered())
-		w.report.Hash = w.hash
+	if !sim.recovered() {
+		sim.violate(Progress, -1, "%v after the last fault: %s", sim.now-sim.cfg.Duration, sim.describeUnrecovered())
+		sim.report.Hash = sim.hash
 		return
 	}
-	w.touchKeysAfterClockSteps()
-	w.now += 2*w.cfg.MaxTTL + 2*w.cfg.MaxTTL/10
-	for i := range w.nodes {
-		n := &w.nodes[i]
-		if !w.serving(i) {
+	sim.touchKeysAfterClockSteps()
+	sim.now += 2*sim.cfg.MaxTTL + 2*sim.cfg.MaxTTL/10
+	for i := range sim.nodes {
+		n := &sim.nodes[i]
+		if !sim.configuredFor(i) {
 			continue // no client uses it any more
 		}
 		// During a membership change, a store may lose its data after all clients have closed, so
 		// that only the operator notices.
-		if n.store.Record.Quarantine() != "" && w.cfg.Latest == nil {
-			w.violate(Progress, -1, "store %s does not vote", StoreName(i))
+		if n.store.Record.Quarantine() != "" && sim.cfg.CurrentSet == nil {
+			sim.violate(Progress, -1, "store %s does not vote", StoreName(i))
 		}
-		for key, k := range w.keys {
+		for key, k := range sim.keys {
 			state := n.store.Peek(k.name)
-			if left := state.Live(&n.store.Record, w.cfg.MaxTTL, n.time(w.now)); len(left) > 0 {
-				w.violate(LeftBehind, key, "%d votes remain in store %s long after the run ended", len(left), StoreName(i))
+			if left := state.Live(&n.store.Record, sim.cfg.MaxTTL, n.time(sim.now)); len(left) > 0 {
+				sim.violate(LeftBehind, key, "%d votes remain in store %s long after the run ended", len(left), StoreName(i))
 			}
 		}
 	}
-	w.report.Hash = w.hash
+	sim.report.Hash = sim.hash
 }
 
 // touchKeysAfterClockSteps simulates a request for every key at stores whose clock went back. Such a
 // store shortens the vote of a crashed client at the next request for its key, and the recovery
 // phase does not send one to every store.
-func (w *World) touchKeysAfterClockSteps() {
-	for i := range w.nodes {
-		n := &w.nodes[i]
-		if !slices.ContainsFunc(w.plan.Faults, func(f Fault) bool { return f.Kind == ClockStep && f.Amount < 0 && f.Stores.Has(i) }) {
+func (sim *Simulation) touchKeysAfterClockSteps() {
+	for i := range sim.nodes {
+		n := &sim.nodes[i]
+		if !slices.ContainsFunc(sim.plan.Faults, func(f Fault) bool { return f.Kind == ClockStep && f.Amount < 0 && f.Stores.Has(i) }) {
 			continue
 		}
-		for _, k := range w.keys {
-			if state := n.store.Look(k.name); state != nil {
-				state.Live(&n.store.Record, w.cfg.MaxTTL, n.time(w.now))
+		for _, k := range sim.keys {
+			if state := n.store.View(k.name); state != nil {
+				state.Live(&n.store.Record, sim.cfg.MaxTTL, n.time(sim.now))
 			}
 		}
 	}
 }
 
 // checkLeftovers checks that no store retains state of a lease that has finished.
-func (w *World) checkLeftovers(l *Lease) {
-	n := w.cfg.Stores
+func (sim *Simulation) checkLeftovers(l *Lease) {
+	n := sim.cfg.Stores
 	if limit := int(l.m.Quorum().Attempt()+1)*n*(n+17) + (l.rounds+1)*3*n; l.calls > limit {
-		w.violate(Messages, l.key, "lease %d sent %d messages in %d attempts, but the limit is %d", l.serial, l.calls, l.m.Quorum().Attempt(), limit)
+		sim.violate(Messages, l.key, "lease %d sent %d messages in %d attempts, but the limit is %d", l.serial, l.calls, l.m.Quorum().Attempt(), limit)
 	}
-	w.checkPolls(l)
-	if !l.clean || w.cfg.Unsteady {
+	sim.checkPolls(l)
+	if !l.clean || sim.cfg.UnboundedDrift {
 		return // if clocks jump, a tombstone may expire too soon
 	}
-	for i := range w.nodes {
-		node := &w.nodes[i]
+	for i := range sim.nodes {
+		node := &sim.nodes[i]
 		if node.lostDataAt >= l.began || (l.orphans | l.dropped).Has(i) {
 			continue // the store lost the release; or the vote is an orphan, which expires by itself
 		}
-		if v := l.vote(node); v != nil && v.Until > node.time(w.now) {
-			w.violate(LeftBehind, l.key, "lease %d has ended but still has a vote in store %s", l.serial, StoreName(i))
+		if v := l.vote(node); v != nil && v.Until > node.time(sim.now) {
+			sim.violate(LeftBehind, l.key, "lease %d has ended but still has a vote in store %s", l.serial, StoreName(i))
 		}
 		if l.isQueued(node) {
-			w.violate(LeftBehind, l.key, "lease %d has ended but is still queued in store %s", l.serial, StoreName(i))
+			sim.violate(LeftBehind, l.key, "lease %d has ended but is still queued in store %s", l.serial, StoreName(i))
 		}
 	}
 }
 
 // checkStray checks, on release, that the lease has removed all known late votes above its token.
-func (w *World) checkStray(l *Lease) {
-	if _, _, idle := l.m.Quorum().ReleaseState(); !idle || l.m.Stage() != core.StageHeld || len(l.pending) > 0 || w.zone != nil || w.cfg.Unsteady || w.cfg.Doubles || l.set.Members != nil {
+func (sim *Simulation) checkStray(l *Lease) {
+	if _, _, idle := l.m.Quorum().ReleaseState(); !idle || l.m.Stage() != core.StageHeld || len(l.pending) > 0 || sim.zone != nil || sim.cfg.UnboundedDrift || sim.cfg.Doubles || l.set.Members != nil {
 		return
 	}
 	l.grantsAbove &^= l.m.Quorum().Unreleased()
-	for i := range w.nodes {
-		node := &w.nodes[i]
+	for i := range sim.nodes {
+		node := &sim.nodes[i]
 		if node.lostDataAt >= l.began || !l.grantsAbove.Has(i) || l.orphans.Has(i) {
 			continue
 		}
 		q := l.m.Quorum()
-		if v := l.vote(node); v != nil && v.Token > q.Token() && !q.Votes().Has(i) && v.Until > node.time(w.now) {
-			w.violate(Stray, l.key, "lease %d has token %s, but its vote in store %s has token %s",
+		if v := l.vote(node); v != nil && v.Token > q.Token() && !q.Votes().Has(i) && v.Until > node.time(sim.now) {
+			sim.violate(Stray, l.key, "lease %d has token %s, but its vote in store %s has token %s",
 				l.serial, Token(q.Token()), StoreName(i), Token(v.Token))
 		}
 	}
@@ -304,7 +304,7 @@ func (w *World) checkStray(l *Lease) {
 
 // vote returns the lease's vote in a store, from any attempt, or nil.
 func (l *Lease) vote(n *node) *model.Vote {
-	state := n.store.Look(l.c.w.keys[l.key].name)
+	state := n.store.View(l.c.sim.keys[l.key].name)
 	if state == nil {
 		return nil
 	}
@@ -318,46 +318,46 @@ func (l *Lease) vote(n *node) *model.Vote {
 
 // checkLateGrant checks that a delayed request does not revive a finished lease. A request that
 // outlives the tombstone may leave an orphaned vote, which delays other clients but is safe.
-func (w *World) checkLateGrant(l *Lease, store int, sent time.Duration) {
+func (sim *Simulation) checkLateGrant(l *Lease, store int, sent time.Duration) {
 	switch {
-	case w.outlivesTombstone(sent):
+	case sim.outlivesTombstone(sent):
 		l.orphans = l.orphans.With(store)
-	case l.dead || l.dropped.Has(store) || !l.retired || !l.clean || w.cfg.Unsteady || w.nodes[store].lostDataAt >= l.began:
+	case l.dead || l.dropped.Has(store) || !l.retired || !l.clean || sim.cfg.UnboundedDrift || sim.nodes[store].lostDataAt >= l.began:
 	default:
-		w.violate(LeftBehind, l.key, "store %[2]s granted a vote to lease %[1]d, which has ended", l.serial, StoreName(store))
+		sim.violate(LeftBehind, l.key, "store %[2]s granted a vote to lease %[1]d, which has ended", l.serial, StoreName(store))
 	}
 }
 
 // checkWait checks how long an acquisition has waited.
-func (w *World) checkWait(l *Lease) {
-	if took := w.now - l.began; w.cfg.Longest > 0 && took > w.cfg.Longest {
-		w.violate(Starved, l.key, "lease %d of client %d waited for %v", l.serial, l.c.id, took)
+func (sim *Simulation) checkWait(l *Lease) {
+	if took := sim.now - l.began; sim.cfg.MaxAcquireTime > 0 && took > sim.cfg.MaxAcquireTime {
+		sim.violate(Starved, l.key, "lease %d of client %d waited for %v", l.serial, l.c.id, took)
 	}
 }
 
 // checkPolls checks that a lease has not polled the queues too often.
-func (w *World) checkPolls(l *Lease) {
-	waited := w.now - l.began
-	if limit := (2 + int(waited/(50*time.Millisecond))) * 2 * w.cfg.Stores; l.polls > limit {
-		w.violate(Messages, l.key, "lease %d polled the queue %d times, but the limit is %d in %v", l.serial, l.polls, limit, waited)
+func (sim *Simulation) checkPolls(l *Lease) {
+	waited := sim.now - l.began
+	if limit := (2 + int(waited/(50*time.Millisecond))) * 2 * sim.cfg.Stores; l.polls > limit {
+		sim.violate(Messages, l.key, "lease %d polled the queue %d times, but the limit is %d in %v", l.serial, l.polls, limit, waited)
 	}
 }
 
 // isQueued reports whether any attempt of the lease is in the store's queue.
 func (l *Lease) isQueued(n *node) bool {
-	state := n.store.Look(l.c.w.keys[l.key].name)
+	state := n.store.View(l.c.sim.keys[l.key].name)
 	return state != nil && slices.ContainsFunc(state.Queue, func(e model.Entry) bool {
-		return e.Owner.ID == l.id && e.Until > n.time(l.c.w.now)
+		return e.Owner.ID == l.id && e.Until > n.time(l.c.sim.now)
 	})
 }
 
 // outlivesTombstone reports whether a request was delayed for about as long as a tombstone lasts.
-func (w *World) outlivesTombstone(sent time.Duration) bool {
-	life := w.cfg.MaxTTL
-	if ch := w.cfg.Change; ch != nil {
-		life = w.ttlLimit(ch.Joint) // the shorter MaxTTL
+func (sim *Simulation) outlivesTombstone(sent time.Duration) bool {
+	lifetime := sim.cfg.MaxTTL
+	if ch := sim.cfg.Change; ch != nil {
+		lifetime = sim.ttlLimit(ch.Joint) // the shorter MaxTTL
 	}
-	return w.now > sent+life-life/10
+	return sim.now > sent+lifetime-lifetime/10
 }
 
 // beginsAttempt reports whether a request is the first of an attempt. A request that is sent by
@@ -365,18 +365,18 @@ func (w *World) outlivesTombstone(sent time.Duration) bool {
 // next attempt already.
 func (l *Lease) beginsAttempt(r *core.Request, before, stage core.Stage) bool {
 	attempt := l.m.Quorum().Attempt()
-	yielded := r.Owner.Attempt != attempt && l.c.w.cfg.Bugs&core.BugOneOwner == 0
-	return attempt != l.attempt && !yielded || before == core.StageWaiting && stage == core.StageAsking
+	yielded := r.Owner.Attempt != attempt && l.c.sim.cfg.Bugs&core.BugOneOwner == 0
+	return attempt != l.attempt && !yielded || before == core.StageWaiting && stage == core.StageAcquiring
 }
 
 // describeUnrecovered lists the clients and stores that have not recovered.
-func (w *World) describeUnrecovered() string {
+func (sim *Simulation) describeUnrecovered() string {
 	var parts []string
-	for _, c := range w.clients {
+	for _, c := range sim.clients {
 		for _, l := range c.leases {
 			parts = append(parts, fmt.Sprintf("lease %d of client %d is %s", l.serial, c.id, stageNames[l.m.Stage()]))
 		}
-		for s, r := range c.refills {
+		for s, r := range c.recoveries {
 			if r != nil {
 				parts = append(parts, fmt.Sprintf("client %d has not recovered store %s", c.id, StoreName(s)))
 			}
@@ -397,18 +397,18 @@ var stageNames = [...]string{"waiting", "acquiring", "held", "rolling back", "fa
 
 // forcedAcquire is the effect of a forced acquisition on other owners in one store.
 type forcedAcquire struct {
-	evictedVotes []model.Vote // restored by the ForceSpares mutant
+	evictedVotes []model.Vote // restored by the ForceKeepsVotes mutant
 	evicted      []core.ID
 }
 
 // beginForce records whose votes a request is about to remove, or returns nil.
-func (w *World) beginForce(n *node, req *core.Request) *forcedAcquire {
+func (sim *Simulation) beginForce(n *node, req *core.Request) *forcedAcquire {
 	if req.Kind != core.Force || req.Verb != core.Acquire {
 		return nil
 	}
 	t := &forcedAcquire{}
-	if state := n.store.Look(req.Key); state != nil {
-		for _, v := range state.Live(&n.store.Record, w.cfg.MaxTTL, n.time(w.now)) {
+	if state := n.store.View(req.Key); state != nil {
+		for _, v := range state.Live(&n.store.Record, sim.cfg.MaxTTL, n.time(sim.now)) {
 			if v.Owner.ID != req.Owner.ID {
 				t.evictedVotes, t.evicted = append(t.evictedVotes, v), append(t.evicted, v.Owner.ID)
 			}
@@ -418,15 +418,15 @@ func (w *World) beginForce(n *node, req *core.Request) *forcedAcquire {
 }
 
 // markEvicted marks the leases that have lost a vote.
-func (t *forcedAcquire) markEvicted(w *World, n *node, req *core.Request) {
-	for _, c := range w.clients {
+func (t *forcedAcquire) markEvicted(sim *Simulation, n *node, req *core.Request) {
+	for _, c := range sim.clients {
 		for _, l := range c.leases {
 			if slices.Contains(t.evicted, l.id) {
-				l.votesTakenAt = w.now
+				l.votesTakenAt = sim.now
 			}
 		}
 	}
-	if state := n.store.Look(req.Key); w.cfg.Mutant.Has(ForceSpares) && state != nil {
+	if state := n.store.View(req.Key); sim.cfg.Mutant.Has(ForceKeepsVotes) && state != nil {
 		state.Forced = nil
 		state.Votes = append(state.Votes, t.evictedVotes...)
 		slices.SortFunc(state.Votes, func(a, b model.Vote) int { return a.Owner.ID.Compare(b.Owner.ID) })
@@ -436,16 +436,16 @@ func (t *forcedAcquire) markEvicted(w *World, n *node, req *core.Request) {
 // mayOverlap reports whether a lease may overlap with another: since its last round it has
 // lost votes by force, and has no quorum left.
 func (l *Lease) mayOverlap() bool {
-	w := l.c.w
+	sim := l.c.sim
 	if l.votesTakenAt == 0 || l.votesTakenAt < l.validitySentAt {
 		return false
 	}
-	if l.set.Members != nil || w.zone != nil {
+	if l.set.Members != nil || sim.zone != nil {
 		return true // quorums of nested and changing sets are not examined
 	}
 	var left core.Set
-	for i := range w.nodes {
-		if v := l.vote(&w.nodes[i]); v != nil && v.Until > w.nodes[i].time(w.now) {
+	for i := range sim.nodes {
+		if v := l.vote(&sim.nodes[i]); v != nil && v.Until > sim.nodes[i].time(sim.now) {
 			left = left.With(i)
 		}
 	}

@@ -45,14 +45,14 @@ func (s *seeded) Choose(topic Topic, n uint64) uint64 {
 }
 
 // Calm returns choices that are always zero.
-func Calm() Choices { return Listed(nil) }
+func Calm() Choices { return Replayed(nil) }
 
-// Listed replays recorded choices in order, and returns zero after the last one.
-func Listed(list []uint64) Choices { return &listed{list} }
+// Replayed replays recorded choices in order, and returns zero after the last one.
+func Replayed(list []uint64) Choices { return &replayed{list} }
 
-type listed struct{ rest []uint64 }
+type replayed struct{ rest []uint64 }
 
-func (l *listed) Choose(_ Topic, n uint64) uint64 {
+func (l *replayed) Choose(_ Topic, n uint64) uint64 {
 	if len(l.rest) == 0 {
 		return 0
 	}
@@ -61,7 +61,7 @@ func (l *listed) Choose(_ Topic, n uint64) uint64 {
 	return min(x, n-1)
 }
 
-// Recorder records the choices of another source, for [Listed].
+// Recorder records the choices of another source, for [Replayed].
 type Recorder struct {
 	From Choices
 	List []uint64

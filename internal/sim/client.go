@@ -11,7 +11,7 @@ import (
 // callback may use the client, its leases and [Client.Choose], and must not keep state
 // elsewhere.
 type Client struct {
-	w           *World
+	sim         *Simulation
 	id          int
 	clock       machineClock
 	rate        int64 // clock rate while the machine is awake
@@ -23,7 +23,7 @@ type Client struct {
 	closed      bool // closing has finished, and everything is released
 	onClose     func()
 	leases      []*Lease // leases that may still send requests
-	refills     []*refill
+	recoveries  []*recovery
 	servers     serverIdentities
 	set         *Set
 	follower    *follower // nil unless the client follows a membership change
@@ -34,15 +34,15 @@ type Client struct {
 	stopping    bool // the second phase: start nothing new
 }
 
-func (w *World) newClient(i int) *Client {
-	c := &Client{w: w, id: i, clock: machineClock{rate: million}, refills: make([]*refill, w.cfg.Stores), servers: newIdentities(w.cfg.Stores), health: make([]core.Health, 1+w.cfg.Zones)}
+func (sim *Simulation) newClient(i int) *Client {
+	c := &Client{sim: sim, id: i, clock: machineClock{rate: million}, recoveries: make([]*recovery, sim.cfg.Stores), servers: newIdentities(sim.cfg.Stores), health: make([]core.Health, 1+sim.cfg.Zones)}
 	// The clocks of clients start at different times, which must not matter.
-	c.clock.reading = int64(time.Second) + int64(w.upTo(OfClock, time.Hour))
-	if w.cfg.Rates {
-		c.clock.rate = w.rate()
+	c.clock.reading = int64(time.Second) + int64(sim.upTo(OfClock, time.Hour))
+	if sim.cfg.Rates {
+		c.clock.rate = sim.rate()
 	}
 	c.rate = int64(c.clock.rate)
-	c.set = w.set()
+	c.set = sim.set()
 	return c
 }
 
@@ -50,10 +50,10 @@ func (w *World) newClient(i int) *Client {
 func (c *Client) ID() int { return c.id }
 
 // Now returns the client's own time.
-func (c *Client) Now() clock.Instant { return c.clock.instant(c.w.now) }
+func (c *Client) Now() clock.Instant { return c.clock.instant(c.sim.now) }
 
 // Choose returns a random number for the client's program; 0 is the fault-free choice.
-func (c *Client) Choose(n uint64) uint64 { return c.w.choices.Choose(OfWork, n) }
+func (c *Client) Choose(n uint64) uint64 { return c.sim.choices.Choose(OfWork, n) }
 
 // Stopping reports whether the second phase has begun: a program should release what it
 // holds and start nothing new.
@@ -62,28 +62,28 @@ func (c *Client) Stopping() bool { return c.stopping }
 // After calls f when d has passed on the client's clock. f is delayed while the process
 // is paused, and is not called if the process has died.
 func (c *Client) After(d time.Duration, f func()) {
-	at := c.w.now
+	at := c.sim.now
 	if d > 0 {
 		at = c.clock.due(c.Now().Add(d))
 	}
 	if at == never { // the machine is suspended; check again when it resumes
-		at = max(c.pausedUntil, c.w.now+time.Millisecond)
+		at = max(c.pausedUntil, c.sim.now+time.Millisecond)
 		again := f
 		f = func() { c.After(d, again) }
 	}
-	c.w.push(event{at: at, kind: call, c: c, incarnation: c.incarnation, fn: f})
+	c.sim.push(event{at: at, kind: call, c: c, incarnation: c.incarnation, fn: f})
 }
 
 func (c *Client) runCallback(e *event) {
 	switch {
 	case c.incarnation != e.incarnation:
-	case c.pausedUntil > c.w.now:
+	case c.pausedUntil > c.sim.now:
 		later := *e
 		later.at = c.pausedUntil
-		c.w.push(later)
+		c.sim.push(later)
 	default:
-		if c.w.chance(OfPause, c.w.noise.Pauses) {
-			c.pause(c.w.upTo(OfPause, c.w.cfg.TTL+c.w.cfg.TTL/2))
+		if c.sim.chance(OfPause, c.sim.noise.Pauses) {
+			c.pause(c.sim.upTo(OfPause, c.sim.cfg.TTL+c.sim.cfg.TTL/2))
 		}
 		e.fn()
 	}
@@ -92,31 +92,31 @@ func (c *Client) runCallback(e *event) {
 // pause suspends the process after its current action. It adds the pause to the run's plan as a
 // fault that starts slightly later, so that replaying the plan has the same effect.
 func (c *Client) pause(d time.Duration) {
-	w := c.w
-	f := Fault{Kind: Pause, At: w.now + 1, For: d, Clients: []int{c.id}}
-	w.plan.Faults = append(w.plan.Faults, f)
-	w.report.Plan = w.plan
-	if w.trace != nil {
-		w.trace.Plan = w.plan
+	sim := c.sim
+	f := Fault{Kind: Pause, At: sim.now + 1, For: d, Clients: []int{c.id}}
+	sim.plan.Faults = append(sim.plan.Faults, f)
+	sim.report.Plan = sim.plan
+	if sim.trace != nil {
+		sim.trace.Plan = sim.plan
 	}
-	w.report.Faults[Pause]++
-	w.beginFault(len(w.plan.Faults) - 1)
+	sim.report.Faults[Pause]++
+	sim.beginFault(len(sim.plan.Faults) - 1)
 }
 
 // start starts the process.
 func (c *Client) start() {
 	c.closing, c.closed = false, false
-	c.use(c.w.set())
+	c.use(c.sim.set())
 	c.startFollowing()
-	if c.w.cfg.Chore != nil {
-		c.w.cfg.Chore(c)
+	if c.sim.cfg.Background != nil {
+		c.sim.cfg.Background(c)
 	}
 	if c.stopping {
 		c.probe()
 		return
 	}
-	if c.w.cfg.Program != nil {
-		c.w.cfg.Program(c)
+	if c.sim.cfg.Program != nil {
+		c.sim.cfg.Program(c)
 	} else {
 		c.workload()
 	}
@@ -128,7 +128,7 @@ func (c *Client) kill() {
 		l.dead = true
 		l.stopHolding()
 	}
-	c.endRefills()
+	c.endRecoveries()
 	for _, e := range c.operations {
 		e.end()
 	}
@@ -140,7 +140,7 @@ func (c *Client) kill() {
 		e.close()
 	}
 	c.watchers = nil
-	c.leases, c.servers, c.health = nil, newIdentities(len(c.refills)), make([]core.Health, len(c.health))
+	c.leases, c.servers, c.health = nil, newIdentities(len(c.recoveries)), make([]core.Health, len(c.health))
 	c.incarnation++
 	c.down = true
 }
@@ -151,16 +151,16 @@ func (c *Client) updateClock() {
 	if c.sleeps > 0 {
 		parts = 0
 	}
-	c.clock.adjust(c.w.now, 0, parts)
+	c.clock.adjust(c.sim.now, 0, parts)
 	for _, l := range c.leases {
 		l.timer = never
 		l.arm()
 		if l.holding {
 			l.until = c.clock.due(l.m.Until())
-			c.w.emit(Event{What: Reckons, Client: c.id, Store: -1, Lease: l.serial, Key: l.key, Token: l.token, Until: l.until})
+			c.sim.emit(Event{What: Reckons, Client: c.id, Store: -1, Lease: l.serial, Key: l.key, Token: l.token, Until: l.until})
 		}
 	}
-	for _, r := range c.refills {
+	for _, r := range c.recoveries {
 		if r != nil {
 			r.timer = never
 			r.arm()
@@ -177,7 +177,7 @@ func (c *Client) updateClock() {
 // Close closes the client's Locker. Pending acquisitions fail and held locks are released. If done
 // is not nil, it is called when all operations have finished.
 func (c *Client) Close(done func()) {
-	c.w.emit(Event{What: Closes, Client: c.id, Store: -1})
+	c.sim.emit(Event{What: Closes, Client: c.id, Store: -1})
 	c.closing, c.onClose = true, done
 	for _, l := range append([]*Lease(nil), c.leases...) {
 		now := c.Now()
@@ -193,8 +193,8 @@ func (c *Client) finishCloseIfIdle() {
 		return
 	}
 	c.closed = true
-	if !c.w.cfg.Mutant.Has(RefillsOutliveClose) {
-		c.endRefills()
+	if !c.sim.cfg.Mutant.Has(RecoveriesOutliveClose) {
+		c.endRecoveries()
 	}
 	if c.onClose != nil {
 		c.After(0, c.onClose)
@@ -207,29 +207,29 @@ func (c *Client) Open() { c.closing, c.closed = false, false }
 // Key returns the number of the key with this name. The first name is key 0, which every
 // simulation has.
 func (c *Client) Key(text string) int {
-	w := c.w
-	for i := range w.named {
-		if w.keys[i].name == text {
+	sim := c.sim
+	for i := range sim.named {
+		if sim.keys[i].name == text {
 			return i
 		}
 	}
-	i := w.named
-	w.named++
-	if i == len(w.keys) {
-		w.keys = append(w.keys, &keyState{ranking: contactOrder(i, w.cfg.Stores), tokens: map[int64]int{}})
-		w.cfg.Keys++
+	i := sim.named
+	sim.named++
+	if i == len(sim.keys) {
+		sim.keys = append(sim.keys, &keyState{ranking: contactOrder(i, sim.cfg.Stores), tokens: map[int64]int{}})
+		sim.cfg.Keys++
 	}
-	w.keys[i].name = text
+	sim.keys[i].name = text
 	return i
 }
 
 // Send sends a message from the program to a resource other than a store. It calls arrives on
 // delivery, even if the process has died since. It calls answered when the response returns, with
 // the semantics of [Client.After].
-func (c *Client) Send(arrives, answered func()) {
-	w, incarnation := c.w, c.incarnation
-	w.push(event{at: w.now + w.latency(), kind: hook, fn: func() {
+func (c *Client) Send(arrives, responded func()) {
+	sim, incarnation := c.sim, c.incarnation
+	sim.push(event{at: sim.now + sim.latency(), kind: hook, fn: func() {
 		arrives()
-		w.push(event{at: w.now + w.latency(), kind: call, c: c, incarnation: incarnation, fn: answered})
+		sim.push(event{at: sim.now + sim.latency(), kind: call, c: c, incarnation: incarnation, fn: responded})
 	}})
 }

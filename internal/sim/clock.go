@@ -21,8 +21,8 @@ func (t *machineClock) now(at time.Duration) int64 {
 	return t.reading + scale(int64(at-t.at), t.rate, million)
 }
 
-// when returns the first true time at which the clock shows at least reading.
-func (t *machineClock) when(reading int64) time.Duration {
+// trueTimeOf returns the first true time at which the clock shows at least reading.
+func (t *machineClock) trueTimeOf(reading int64) time.Duration {
 	left := reading - t.reading
 	switch {
 	case left <= 0:
@@ -61,5 +61,5 @@ func (t *machineClock) due(i clock.Instant) time.Duration {
 	if i == core.Never {
 		return never
 	}
-	return t.when(int64(i))
+	return t.trueTimeOf(int64(i))
 }

@@ -15,7 +15,7 @@ func TestClockPredictsItsReadings(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := machineClock{reading: rapid.Int64Range(0, int64(time.Hour)).Draw(t, "read"), rate: rapid.Uint64Range(1, 3*million).Draw(t, "parts")}
 		reading := c.reading + rapid.Int64Range(1, int64(time.Hour)).Draw(t, "ahead")
-		at := c.when(reading)
+		at := c.trueTimeOf(reading)
 		if c.now(at) < reading || c.now(at-1) >= reading {
 			t.Fatalf("when(%d) = %d, but the clock reads %d then and %d a nanosecond earlier", reading, at, c.now(at), c.now(at-1))
 		}
@@ -28,7 +28,7 @@ func TestClockAdjustment(t *testing.T) {
 	if got := time.Duration(c.now(time.Hour)); got != 7*time.Second {
 		t.Errorf("clock stopped at 10s and set back by 3s reads %v, want 7s", got)
 	}
-	if got := c.when(int64(8 * time.Second)); got != never {
+	if got := c.trueTimeOf(int64(8 * time.Second)); got != never {
 		t.Errorf("stopped clock reaches 8s at %v, want never", got)
 	}
 	c.adjust(20*time.Second, 0, 2*million)

@@ -31,23 +31,23 @@ type Config struct {
 	DriftFixed   time.Duration // default 2 ms
 	Doubles      bool          // client libraries may send a request twice; set automatically if the plan has such faults
 
-	Duration time.Duration // length of the first phase; default 20 s
-	Plan     Plan          // the faults
-	Swarm    bool          // generate the plan from the choices; the noise of Plan is kept if it is set
-	Only     []FaultKind   // with Swarm: inject only these kinds, at a high rate
-	Rates    bool          // each clock runs at a different rate, within the drift allowance
-	Unsteady bool          // the stores' clocks may exceed the allowance; then only the order of tokens is checked
-	Spares   bool          // a store that loses its data is replaced by a server that proves it was never used
-	Skew     time.Duration // how much the stores' clocks differ at the start
+	Duration          time.Duration // length of the first phase; default 20 s
+	Plan              Plan          // the faults
+	Swarm             bool          // generate the plan from the choices; the noise of Plan is kept if it is set
+	OnlyFaults        []FaultKind   // with Swarm: inject only these kinds, at a high rate
+	Rates             bool          // each clock runs at a different rate, within the drift allowance
+	UnboundedDrift    bool          // the stores' clocks may exceed the allowance; then only the order of tokens is checked
+	ReplaceWithUnused bool          // a store that loses its data is replaced by a server that proves it was never used
+	Skew              time.Duration // how much the stores' clocks differ at the start
 
-	Work    Work
-	Program func(*Client) // runs in each client's process from its start; nil is Work
-	Chore   func(*Client) // runs alongside Program, including in the second phase
-	Busy    func() bool   // reports whether a Chore has work left, which delays the end of the run
-	Latest  func() *Set   // returns the set that clients should use now; nil if it never changes
-	Change  *Change       // lets clients follow the change that Latest reports; may be nil
-	// Longest is how long an acquisition may take; 0 is unlimited.
-	Longest time.Duration
+	Work           Work
+	Program        func(*Client) // runs in each client's process from its start; nil is Work
+	Background     func(*Client) // runs alongside Program, including in the second phase
+	BackgroundBusy func() bool   // reports whether a Background function has work left, which delays the end of the run
+	CurrentSet     func() *Set   // returns the set that clients should use now; nil if it never changes
+	Change         *Change       // lets clients follow the change that CurrentSet reports; may be nil
+	// MaxAcquireTime is how long an acquisition may take; 0 is unlimited.
+	MaxAcquireTime time.Duration
 	// Open skips the second phase, for programs that never release their locks and for
 	// scenarios.
 	Open bool
@@ -61,23 +61,23 @@ type Config struct {
 // it, writes with its fencing token and releases it. Unitless fields are probabilities in parts
 // per million.
 type Work struct {
-	Think   time.Duration // longest pause between two locks; default 500 ms
-	Hold    time.Duration // longest time held; default 3 TTL
-	Wait    time.Duration // longest time waited for a lock; default 2 TTL
-	Write   time.Duration // average time between two writes; default Hold/4
-	Shared  uint64        // share the lock, as readers
-	Force   uint64        // take an exclusive lock by force
-	Try     uint64        // make a single attempt
-	Leak    uint64        // neither renew nor release the lock
-	Cancel  uint64        // cancel before Wait has elapsed
-	Extend  uint64        // extend explicitly
-	Promote uint64        // upgrade a shared lock
-	Demote  uint64        // downgrade an exclusive lock
-	Close   uint64        // close the whole Locker, and open another
-	Mixed   bool          // use TTLs between TTL/4 and MaxTTL for one lock
-	AnyWay  uint64        // contact stores in a random order
-	Brief   uint64        // release the lock immediately
-	Ignores uint64        // keep writing after the lease is lost
+	Think              time.Duration // longest pause between two locks; default 500 ms
+	Hold               time.Duration // longest time held; default 3 TTL
+	Wait               time.Duration // longest time waited for a lock; default 2 TTL
+	Write              time.Duration // average time between two writes; default Hold/4
+	Shared             uint64        // share the lock, as readers
+	Force              uint64        // take an exclusive lock by force
+	Try                uint64        // make a single attempt
+	Leak               uint64        // neither renew nor release the lock
+	Cancel             uint64        // cancel before Wait has elapsed
+	Extend             uint64        // extend explicitly
+	Promote            uint64        // upgrade a shared lock
+	Demote             uint64        // downgrade an exclusive lock
+	Close              uint64        // close the whole Locker, and open another
+	MixedTTLs          bool          // use TTLs between TTL/4 and MaxTTL for one lock
+	AnyWay             uint64        // contact stores in a random order
+	ReleaseImmediately uint64        // release the lock immediately
+	IgnoreLoss         uint64        // keep writing after the lease is lost
 }
 
 // withDefaults returns the configuration with defaults in place of zero fields.

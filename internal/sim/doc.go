@@ -1,5 +1,5 @@
 // Package sim runs the production protocol in a deterministic simulation. Clients drive core.Lease
-// and core.Refill as the production driver does, and each store is a model.Store. Messages, timers
+// and core.Recovery as the production driver does, and each store is a model.Store. Messages, timers
 // and faults are events in a queue; there are no goroutines and no wall clock. Every random
 // decision comes from [Choices], so a seed always reproduces the same run:
 // Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
@@ -14,7 +14,7 @@
 // "True time" is the simulation's global time, as opposed to the clock of a simulated machine.
 //
 //   - [Run] runs a Config with the given Choices and returns a Report.
-//   - [World] runs a custom program instead of the built-in workload.
+//   - [Simulation] runs a custom program instead of the built-in workload.
 //   - [Scenario] is a short scripted history; see testdata/README.md.
 //   - [Trace] records a run in enough detail to draw it.
 //   - [Shrink] minimizes the faults of a failing run.

@@ -13,7 +13,7 @@ type driver struct {
 	c             *Client
 	m             machine
 	lease         *Lease // the driver works for a lease, or for one of the next three
-	refill        *refill
+	recovery      *recovery
 	nestedCall    *nestedCall
 	operation     *operation
 	base          int          // global index of the machine's first store, if they are consecutive
@@ -43,7 +43,7 @@ type pendingCall struct {
 	inner    *nestedCall // set for a call to a nested set
 }
 
-// owner returns the lease that the driver's messages belong to, or nil for a refill.
+// owner returns the lease that the driver's messages belong to, or nil for a recovery.
 func (d *driver) owner() *Lease {
 	if d.nestedCall != nil {
 		return d.nestedCall.lease
@@ -74,7 +74,7 @@ func (d *driver) finishCall(store int, seq uint32, o core.Outcome) bool {
 		if f := &d.pending[i]; f.store == store && f.seq == seq {
 			if d.health != nil {
 				now := d.c.Now()
-				d.health.Ended(now, store, now.Sub(f.sentAt), o != core.Unknown && o != core.Undelivered)
+				d.health.RecordResult(now, store, now.Sub(f.sentAt), o != core.Unknown && o != core.Undelivered)
 			}
 			last := len(d.pending) - 1
 			d.pending[i] = d.pending[last]
@@ -85,14 +85,14 @@ func (d *driver) finishCall(store int, seq uint32, o core.Outcome) bool {
 	return false
 }
 
-func (d *driver) onResponse(store int, seq uint32, fresh bool, a core.Answer) {
+func (d *driver) onResponse(store int, seq uint32, fresh bool, a core.Response) {
 	// Only responses to new requests count as late grants. A vote that was lost in a change
 	// of mode is released later, when the holder does not rely on it any more, or
 	// expires.
-	if l := d.lease; l != nil && fresh && l.stage == core.StageHeld && l.until > d.c.w.now && a.Outcome == core.Granted && a.Token > l.m.Quorum().Token() {
+	if l := d.lease; l != nil && fresh && l.stage == core.StageHeld && l.until > d.c.sim.now && a.Outcome == core.Granted && a.Token > l.m.Quorum().Token() {
 		l.grantsAbove = l.grantsAbove.With(d.globalStore(store))
 	}
-	d.m.Answer(d.c.Now(), store, seq, a)
+	d.m.OnResponse(d.c.Now(), store, seq, a)
 	d.noteQuarantine(store, a)
 	d.settle()
 	if a.Outcome == core.Mismatch && d.lease != nil {
@@ -100,10 +100,10 @@ func (d *driver) onResponse(store int, seq uint32, fresh bool, a core.Answer) {
 	}
 }
 
-// noteQuarantine starts a refill if a store responded that it is in quarantine.
-func (d *driver) noteQuarantine(store int, a core.Answer) {
-	if a.Outcome == core.Quarantined && (d.nestedCall != nil || d.lease != nil && d.c.w.zone == nil) {
-		d.c.refill(d.globalStore(store))
+// noteQuarantine starts a recovery if a store responded that it is in quarantine.
+func (d *driver) noteQuarantine(store int, a core.Response) {
+	if a.Outcome == core.Quarantined && (d.nestedCall != nil || d.lease != nil && d.c.sim.zone == nil) {
+		d.c.startStoreRecovery(d.globalStore(store))
 	}
 }
 
@@ -112,16 +112,16 @@ func (d *driver) onTimer(e *event) {
 	if d.processDied() || e.at != d.timer {
 		return // this wake-up has been superseded
 	}
-	if d.c.pausedUntil > d.c.w.now {
+	if d.c.pausedUntil > d.c.sim.now {
 		d.timer = d.c.pausedUntil
-		d.c.w.push(event{at: d.timer, kind: wake, d: d})
+		d.c.sim.push(event{at: d.timer, kind: wake, d: d})
 		return
 	}
 	// Model the minimum interval between two timer expirations of an operating system.
-	d.timer, d.earliestTimer = never, d.c.w.now+50*time.Microsecond
+	d.timer, d.earliestTimer = never, d.c.sim.now+50*time.Microsecond
 	now := d.c.Now()
 	// If a call times out just as the machine's timer fires, either may come first.
-	first := d.c.w.choices.Choose(OfTie, 2) == 0
+	first := d.c.sim.choices.Choose(OfTie, 2) == 0
 	d.updateLatencies(now)
 	if first {
 		d.m.Wake(now)
@@ -139,9 +139,9 @@ func (d *driver) updateLatencies(now clock.Instant) {
 	switch {
 	case d.health == nil:
 	case d.nestedCall != nil:
-		d.nestedCall.q.Learn(d.health.Latency(now, d.c.w.zone.N()))
+		d.nestedCall.q.SetLatency(d.health.Latency(now, d.c.sim.zone.N()))
 	default:
-		d.lease.m.Learn(d.health.Latency(now, d.lease.set.Rule.N()))
+		d.lease.m.SetLatency(d.health.Latency(now, d.lease.set.Rule.N()))
 	}
 }
 
@@ -149,7 +149,7 @@ func (d *driver) updateLatencies(now clock.Instant) {
 func (d *driver) expire(now clock.Instant) {
 	for i := 0; i < len(d.pending); {
 		f := d.pending[i]
-		if now < f.deadline || d.c.w.cfg.Mutant.Has(CallsWithoutLimit) {
+		if now < f.deadline || d.c.sim.cfg.Mutant.Has(CallsWithoutLimit) {
 			i++
 			continue
 		}
@@ -157,14 +157,14 @@ func (d *driver) expire(now clock.Instant) {
 		if f.inner != nil {
 			f.inner.stopped = true
 		}
-		d.c.w.emit(Event{What: TimedOut, Client: d.c.id, Store: d.globalStore(f.store), Lease: d.serial(), Msg: f.msg, Key: d.key(), Verb: f.verb})
-		d.m.Answer(now, f.store, f.seq, core.Answer{Outcome: core.Unknown})
+		d.c.sim.emit(Event{What: TimedOut, Client: d.c.id, Store: d.globalStore(f.store), Lease: d.serial(), Msg: f.msg, Key: d.key(), Verb: f.verb})
+		d.m.OnResponse(now, f.store, f.seq, core.Response{Outcome: core.Unknown})
 	}
 }
 
 // settle executes the effects of an event.
 func (d *driver) settle() {
-	w := d.c.w
+	sim := d.c.sim
 	switch {
 	case d.lease != nil:
 		d.lease.settled()
@@ -173,39 +173,39 @@ func (d *driver) settle() {
 	case d.operation != nil:
 		d.operation.settled()
 	default:
-		d.refill.settled()
+		d.recovery.settled()
 	}
 	now := d.c.Now()
 	// A call to a nested set starts a separate round, which settles within this loop. Its calls
 	// are appended after this driver's.
-	first := len(w.calls)
-	w.calls = d.m.AppendCalls(w.calls)
-	last := len(w.calls)
+	first := len(sim.calls)
+	sim.calls = d.m.AppendCalls(sim.calls)
+	last := len(sim.calls)
 	for i := first; i < last; i++ {
-		call := &w.calls[i]
+		call := &sim.calls[i]
 		if d.lease != nil {
 			d.lease.checkRequest(now, call)
-		} else if d.refill != nil && d.c.closed {
-			w.violate(AfterEnd, -1, "client %d recovers store %s after its locker was closed", d.c.id, StoreName(call.Store))
+		} else if d.recovery != nil && d.c.closed {
+			sim.violate(AfterEnd, -1, "client %d recovers store %s after its locker was closed", d.c.id, StoreName(call.Store))
 		}
 		f := pendingCall{store: call.Store, seq: call.Seq, verb: call.Req.Verb, sentAt: now, deadline: now.Add(call.Req.Limit)}
 		switch {
 		case d.nestedCall != nil && d.nestedCall.stopped:
 			continue
-		case d.lease != nil && w.zone != nil:
-			f.inner = w.newNestedCall(d, call)
+		case d.lease != nil && sim.zone != nil:
+			f.inner = sim.newNestedCall(d, call)
 		default:
-			f.msg = w.post(d, call)
+			f.msg = sim.post(d, call)
 		}
 		d.pending = append(d.pending, f)
 		if d.health != nil {
-			d.health.Sent(now, call.Store)
+			d.health.RecordSent(now, call.Store)
 		}
 		if f.inner != nil {
 			f.inner.begin()
 		}
 	}
-	w.calls = w.calls[:first]
+	sim.calls = sim.calls[:first]
 	d.arm()
 	if d.lease != nil {
 		d.lease.retire()
@@ -215,14 +215,14 @@ func (d *driver) settle() {
 // arm sets the timer for the next event.
 func (d *driver) arm() {
 	next := d.m.Next()
-	if !d.c.w.cfg.Mutant.Has(CallsWithoutLimit) {
+	if !d.c.sim.cfg.Mutant.Has(CallsWithoutLimit) {
 		for i := range d.pending {
 			next = min(next, d.pending[i].deadline)
 		}
 	}
 	if at := max(d.c.clock.due(next), d.earliestTimer); at < d.timer {
-		d.timer = max(at, d.c.w.now)
-		d.c.w.push(event{at: d.timer, kind: wake, d: d})
+		d.timer = max(at, d.c.sim.now)
+		d.c.sim.push(event{at: d.timer, kind: wake, d: d})
 	}
 }
 
@@ -241,21 +241,21 @@ type nestedCall struct {
 }
 
 // zoneStart returns the first store of the zone that contains store.
-func (w *World) zoneStart(store int) int {
-	if w.zone == nil {
+func (sim *Simulation) zoneStart(store int) int {
+	if sim.zone == nil {
 		return 0
 	}
-	return store - store%w.zone.N()
+	return store - store%sim.zone.N()
 }
 
 // newNestedCall prepares a call to a nested set.
-func (w *World) newNestedCall(d *driver, call *core.Call) *nestedCall {
-	n := w.zone.N()
+func (sim *Simulation) newNestedCall(d *driver, call *core.Call) *nestedCall {
+	n := sim.zone.N()
 	cfg := core.Config{
-		Rule: w.zone, Ranking: core.RankingOf(contactOrder(d.lease.key, n)...), Request: call.Req, Nested: !w.cfg.Mutant.Has(InnerRollsBack), Bugs: w.cfg.Bugs,
-		Within: call.Req.Limit, CallLimit: min(call.Req.Limit/time.Duration(n+1), time.Second), ReleaseLimit: call.Req.Limit,
+		Rule: sim.zone, Ranking: core.RankingOf(contactOrder(d.lease.key, n)...), Request: call.Req, Nested: !sim.cfg.Mutant.Has(NestedSetRollsBack), Bugs: sim.cfg.Bugs,
+		AttemptTimeout: call.Req.Limit, CallLimit: min(call.Req.Limit/time.Duration(n+1), time.Second), ReleaseLimit: call.Req.Limit,
 	}
-	if w.cfg.Doubles {
+	if sim.cfg.Doubles {
 		cfg.Doubles = core.Full(n)
 	}
 	v := &nestedCall{q: core.NewQuorum(cfg), outer: d, lease: d.lease, zone: call.Store, seq: call.Seq, req: call.Req}
@@ -296,12 +296,12 @@ func (v *nestedCall) settled() {
 }
 
 // response combines the members' responses.
-func (v *nestedCall) response() (a core.Answer, decided bool) {
+func (v *nestedCall) response() (a core.Response, decided bool) {
 	a.Outcome = core.Unknown
 	switch v.req.Verb {
 	case core.Acquire:
 		switch v.q.Phase() {
-		case core.PhaseAsking:
+		case core.PhaseAcquiring:
 			return a, false
 		case core.PhaseHeld:
 			return v.grant(v.q.Token()), true
@@ -323,24 +323,24 @@ func (v *nestedCall) response() (a core.Answer, decided bool) {
 		}
 		return a, !active
 	}
-	answered, decided, _ := v.q.ReleaseState()
-	if answered == core.Full(v.c.w.zone.N()) {
+	responded, decided, _ := v.q.ReleaseState()
+	if responded == core.Full(v.c.sim.zone.N()) {
 		a.Outcome, a.Clean = core.NotHeld, true
 		if v.anyOutcome(core.Granted) {
-			a = core.Answer{Outcome: core.Granted}
+			a = core.Response{Outcome: core.Granted}
 		}
 		return a, decided
 	}
-	a.Enough = v.c.w.zone.Met(answered)
+	a.QuorumReleased = v.c.sim.zone.Met(responded)
 	return a, decided
 }
 
-func (v *nestedCall) grant(token int64) core.Answer {
-	return core.Answer{Outcome: core.Granted, Mode: v.req.Mode, Token: token, TTL: v.req.TTL}
+func (v *nestedCall) grant(token int64) core.Response {
+	return core.Response{Outcome: core.Granted, Mode: v.req.Mode, Token: token, TTL: v.req.TTL}
 }
 
 func (v *nestedCall) anyOutcome(o core.Outcome) bool {
-	for i := range v.c.w.zone.N() {
+	for i := range v.c.sim.zone.N() {
 		if v.q.View(i).Outcome == o {
 			return true
 		}

@@ -13,34 +13,34 @@ type FaultKind uint8
 
 // The kinds of faults.
 const (
-	Partition      FaultKind = iota // Clients and Stores cannot reach each other
-	PartitionAsk                    // requests from Clients to Stores are lost, responses arrive
-	PartitionReply                  // requests arrive, responses from Stores to Clients are lost
-	Clog                            // messages between Clients and Stores are held until the fault ends
-	Slow                            // responses of Stores are delayed by Amount
-	Hang                            // Stores freeze, and process queued requests when the fault ends
-	Full                            // Stores fail every request with an error
-	Deny                            // Stores reject every vote and extension
-	Crash                           // Stores restart and know that their data is intact
-	Restart                         // Stores restart with intact data, but cannot verify that
-	Forget                          // Stores stop, and restart without data
-	Flush                           // Stores lose all data without a restart
-	RollBack                        // Stores restart with their data from Amount earlier
-	ClockStep                       // Stores' clocks jump by Amount
-	ClockRate                       // the clocks of Stores run fast by Rate ppm
-	ClockFreeze                     // the clocks of Stores stop
-	Pause                           // Clients are paused while their clocks keep running
-	Kill                            // Clients are killed, and restart when the fault ends
-	Drift                           // the clocks of Clients run fast by Rate ppm
-	Doze                            // Clients' machines sleep, and their clocks stop: violates an assumption
-	Lossy                           // messages between Clients and Stores are dropped or duplicated, each at Rate ppm
-	Echo                            // requests from Clients to Stores are delivered again, later by Amount
-	Drop                            // the votes of key 0 are deleted on Stores; violates an assumption
-	Evict                           // all state of key 0, including its counter, is deleted on Stores; violates an assumption
-	ClockLeap                       // Stores' clocks jump by Amount and back between two calls: violates an assumption if over ten minutes
-	Twins                           // the addresses of Stores all lead to the first one's server
-	Split                           // each of Stores becomes two servers, and Clients reach the second: violates an assumption
-	Isolate                         // Clients and Stores reach only each other, as in a zone that is cut off
+	Partition        FaultKind = iota // Clients and Stores cannot reach each other
+	PartitionRequest                  // requests from Clients to Stores are lost, responses arrive
+	PartitionReply                    // requests arrive, responses from Stores to Clients are lost
+	Clog                              // messages between Clients and Stores are held until the fault ends
+	Slow                              // responses of Stores are delayed by Amount
+	Hang                              // Stores freeze, and process queued requests when the fault ends
+	Full                              // Stores fail every request with an error
+	Deny                              // Stores reject every vote and extension
+	Crash                             // Stores restart and know that their data is intact
+	Restart                           // Stores restart with intact data, but cannot verify that
+	Forget                            // Stores stop, and restart without data
+	Flush                             // Stores lose all data without a restart
+	RollBack                          // Stores restart with their data from Amount earlier
+	ClockStep                         // Stores' clocks jump by Amount
+	ClockRate                         // the clocks of Stores run fast by Rate ppm
+	ClockFreeze                       // the clocks of Stores stop
+	Pause                             // Clients are paused while their clocks keep running
+	Kill                              // Clients are killed, and restart when the fault ends
+	Drift                             // the clocks of Clients run fast by Rate ppm
+	Doze                              // Clients' machines sleep, and their clocks stop: violates an assumption
+	Lossy                             // messages between Clients and Stores are dropped or duplicated, each at Rate ppm
+	Echo                              // requests from Clients to Stores are delivered again, later by Amount
+	Drop                              // the votes of key 0 are deleted on Stores; violates an assumption
+	Evict                             // all state of key 0, including its counter, is deleted on Stores; violates an assumption
+	ClockLeap                         // Stores' clocks jump by Amount and back between two calls: violates an assumption if over ten minutes
+	Twins                             // the addresses of Stores all lead to the first one's server
+	Split                             // each of Stores becomes two servers, and Clients reach the second: violates an assumption
+	Isolate                           // Clients and Stores reach only each other, as in a zone that is cut off
 	faultKinds
 )
 
@@ -148,84 +148,84 @@ func (p Plan) String() string {
 }
 
 // beginFault starts a fault of the plan.
-func (w *World) beginFault(i int) {
-	f := &w.plan.Faults[i]
-	if w.healed {
+func (sim *Simulation) beginFault(i int) {
+	f := &sim.plan.Faults[i]
+	if sim.healed {
 		return
 	}
-	w.emit(Event{What: FaultOn, Client: -1, Store: -1, Fault: i})
-	w.applyFault(f, +1)
-	w.push(event{at: min(w.now+f.For, w.cfg.Duration), kind: faultEnds, index: int32(i)})
+	sim.emit(Event{What: FaultOn, Client: -1, Store: -1, Fault: i})
+	sim.applyFault(f, +1)
+	sim.push(event{at: min(sim.now+f.For, sim.cfg.Duration), kind: faultEnds, index: int32(i)})
 }
 
 // endFault ends a fault of the plan.
-func (w *World) endFault(i int) {
-	f := &w.plan.Faults[i]
-	w.emit(Event{What: FaultOff, Client: -1, Store: -1, Fault: i})
-	w.applyFault(f, -1)
+func (sim *Simulation) endFault(i int) {
+	f := &sim.plan.Faults[i]
+	sim.emit(Event{What: FaultOff, Client: -1, Store: -1, Fault: i})
+	sim.applyFault(f, -1)
 }
 
 // applyFault switches a fault on (by is 1) or off (-1). Faults may overlap, so their
 // effects are counted.
-func (w *World) applyFault(f *Fault, by int) {
+func (sim *Simulation) applyFault(f *Fault, by int) {
 	switch f.Kind {
-	case Partition, PartitionAsk, PartitionReply, Clog, Lossy, Echo:
-		w.affected(f, func(c int) {
-			for s := range w.nodes {
+	case Partition, PartitionRequest, PartitionReply, Clog, Lossy, Echo:
+		sim.affected(f, func(c int) {
+			for s := range sim.nodes {
 				if f.Stores.Has(s) {
-					w.applyToPath(f, by, w.pair(c, s))
+					sim.applyToPath(f, by, sim.pair(c, s))
 				}
 			}
 		})
 	case Isolate:
-		inside := make([]bool, len(w.clients))
-		w.affected(f, func(c int) { inside[c] = true })
+		inside := make([]bool, len(sim.clients))
+		sim.affected(f, func(c int) { inside[c] = true })
 		for c := range inside {
-			for s := range w.nodes {
+			for s := range sim.nodes {
 				if inside[c] != f.Stores.Has(s) {
-					w.applyToPath(&Fault{Kind: Partition}, by, w.pair(c, s))
+					sim.applyToPath(&Fault{Kind: Partition}, by, sim.pair(c, s))
 				}
 			}
 		}
 	case Pause, Kill, Drift, Doze:
-		w.affected(f, func(c int) { w.clients[c].applyFault(f, by) })
+		sim.affected(f, func(c int) { sim.clients[c].applyFault(f, by) })
 	default:
-		for s := range w.nodes {
+		for s := range sim.nodes {
 			if f.Stores.Has(s) {
-				w.applyToNode(f, by, s)
+				sim.applyToNode(f, by, s)
 			}
 		}
 	}
 }
 
-func (w *World) applyToPath(f *Fault, by, pair int) {
+func (sim *Simulation) applyToPath(f *Fault, by, pair int) {
 	switch f.Kind {
 	case Partition:
-		w.blocked[requestPath][pair] += uint8(by)
-		w.blocked[responsePath][pair] += uint8(by)
-	case PartitionAsk:
-		w.blocked[requestPath][pair] += uint8(by)
+		sim.blocked[requestPath][pair] += uint8(by)
+		sim.blocked[responsePath][pair] += uint8(by)
+	case PartitionRequest:
+		sim.blocked[requestPath][pair] += uint8(by)
 	case PartitionReply:
-		w.blocked[responsePath][pair] += uint8(by)
+		sim.blocked[responsePath][pair] += uint8(by)
 	case Clog:
 		if by > 0 {
-			w.clogged[pair] = max(w.clogged[pair], min(w.now+f.For, w.cfg.Duration))
+			sim.clogged[pair] = max(sim.clogged[pair], min(sim.now+f.For, sim.cfg.Duration))
 		}
 	case Echo:
-		w.echo[pair] += time.Duration(by) * f.Amount
+		sim.echo[pair] += time.Duration(by) * f.Amount
 	case Lossy:
-		w.lossy[pair] = uint64(int64(w.lossy[pair]) + int64(by)*f.Rate)
+		sim.lossy[pair] = uint64(int64(sim.lossy[pair]) + int64(by)*f.Rate)
 	}
 }
 
-func (w *World) applyToNode(f *Fault, by, s int) {
-	n := &w.nodes[s]
+func (sim *Simulation) applyToNode(f *Fault, by, s int) {
+	n := &sim.nodes[s]
 	switch f.Kind {
 	case Slow:
 		n.slow += time.Duration(by) * f.Amount
 	case Hang:
 		if by > 0 {
-			n.hungUntil = max(n.hungUntil, min(w.now+f.For, w.cfg.Duration))
+			n.hungUntil = max(n.hungUntil, min(sim.now+f.For, sim.cfg.Duration))
 		}
 	case Full:
 		n.full += by
@@ -233,46 +233,46 @@ func (w *World) applyToNode(f *Fault, by, s int) {
 		n.deny += by
 	case Crash, Restart, Forget, RollBack:
 		if n.down = by > 0; n.down {
-			n.dropWatches(w)
+			n.dropWatches(sim)
 		} else {
-			w.restart(f, s)
+			sim.restart(f, s)
 		}
 	case Flush:
 		if by > 0 {
-			n.lostDataAt = w.now
+			n.lostDataAt = sim.now
 			n.store.Forget(n.store.Record.Run)
 		}
 	case ClockStep:
 		if by > 0 {
-			n.clock.adjust(w.now, f.Amount, n.clock.rate)
+			n.clock.adjust(sim.now, f.Amount, n.clock.rate)
 		}
 	case ClockRate:
 		n.rate += int64(by) * f.Rate
-		n.updateClock(w.now)
+		n.updateClock(sim.now)
 	case ClockFreeze:
 		n.freezes += by
-		n.updateClock(w.now)
+		n.updateClock(sim.now)
 	case Drop, Evict, ClockLeap:
 		if by > 0 {
-			n.loseData(w, f)
+			n.loseData(sim, f)
 		}
 	case Twins:
-		w.redirect(f, by, s)
+		sim.redirect(f, by, s)
 	case Split:
-		w.split(f, by, s)
+		sim.split(f, by, s)
 	}
 }
 
 // loseData deletes data that a store should keep.
-func (n *node) loseData(w *World, f *Fault) {
-	n.lostDataAt = w.now
+func (n *node) loseData(sim *Simulation, f *Fault) {
+	n.lostDataAt = sim.now
 	switch f.Kind {
 	case Drop:
-		n.store.Drop(w.keys[0].name)
+		n.store.Drop(sim.keys[0].name)
 	case Evict:
-		n.store.Evict(w.keys[0].name)
+		n.store.Evict(sim.keys[0].name)
 	case ClockLeap: // the server deletes what has expired at that time
-		n.store.Expire(n.time(w.now).Add(f.Amount))
+		n.store.Expire(n.time(sim.now).Add(f.Amount))
 	}
 }
 
@@ -287,11 +287,11 @@ func (n *node) updateClock(at time.Duration) {
 
 // applyFault switches a fault of a client on or off.
 func (c *Client) applyFault(f *Fault, by int) {
-	w := c.w
+	sim := c.sim
 	switch f.Kind {
 	case Pause:
 		if by > 0 {
-			c.pausedUntil = max(c.pausedUntil, min(w.now+f.For, w.cfg.Duration))
+			c.pausedUntil = max(c.pausedUntil, min(sim.now+f.For, sim.cfg.Duration))
 		}
 	case Kill:
 		if by > 0 {
@@ -305,7 +305,7 @@ func (c *Client) applyFault(f *Fault, by int) {
 		c.updateClock()
 	case Doze:
 		if by > 0 {
-			c.pausedUntil = max(c.pausedUntil, min(w.now+f.For, w.cfg.Duration))
+			c.pausedUntil = max(c.pausedUntil, min(sim.now+f.For, sim.cfg.Duration))
 		}
 		c.sleeps += by
 		c.updateClock()
@@ -313,36 +313,36 @@ func (c *Client) applyFault(f *Fault, by int) {
 }
 
 // healFaults starts the second phase. All faults end at this moment.
-func (w *World) healFaults() {
-	w.healed = true
-	w.noise = w.plan.Noise.faultFree()
-	w.emit(Event{What: Calms, Client: -1, Store: -1})
-	if w.cfg.Open {
-		w.deadline = w.now
+func (sim *Simulation) healFaults() {
+	sim.healed = true
+	sim.noise = sim.plan.Noise.faultFree()
+	sim.emit(Event{What: Calms, Client: -1, Store: -1})
+	if sim.cfg.Open {
+		sim.deadline = sim.now
 		return
 	}
-	w.deadline = w.now + w.recoveryTimeout()
-	for _, c := range w.clients {
+	sim.deadline = sim.now + sim.recoveryTimeout()
+	for _, c := range sim.clients {
 		c.beginRecovery()
 	}
 }
 
 // recoveryTimeout returns the time allowed for recovery. Abandoned votes and quarantines expire
 // within MaxTTL, delayed messages arrive, and then each waiter gets the lock in turn.
-func (w *World) recoveryTimeout() time.Duration {
-	turns := time.Duration(min(w.cfg.Clients, maxProbes)*2) * (4 * time.Second)
-	return 4*w.cfg.MaxTTL + w.plan.Noise.LateBy + w.cfg.ReleaseLimit + 10*time.Second + turns
+func (sim *Simulation) recoveryTimeout() time.Duration {
+	turns := time.Duration(min(sim.cfg.Clients, maxProbes)*2) * (4 * time.Second)
+	return 4*sim.cfg.MaxTTL + sim.plan.Noise.LateBy + sim.cfg.ReleaseLimit + 10*time.Second + turns
 }
 
 // maxProbes is how many clients acquire locks in the second phase.
 const maxProbes = 16
 
 // recovered reports whether the simulation has recovered.
-func (w *World) recovered() bool {
-	if w.probes > 0 || w.refilling > 0 || w.cfg.Busy != nil && w.cfg.Busy() {
+func (sim *Simulation) recovered() bool {
+	if sim.probes > 0 || sim.recovering > 0 || sim.cfg.BackgroundBusy != nil && sim.cfg.BackgroundBusy() {
 		return false
 	}
-	for _, c := range w.clients {
+	for _, c := range sim.clients {
 		if len(c.leases) > 0 || !c.closed {
 			return false
 		}

@@ -11,7 +11,7 @@ import (
 type Change struct {
 	Old, Joint, New *Set
 	// Follows reports whether a client knows both sets and follows the change. Other clients
-	// switch to Config.Latest when they restart or are rejected.
+	// switch to Config.CurrentSet when they restart or are rejected.
 	Follows func(client int) bool
 }
 
@@ -26,8 +26,8 @@ func (ch *Change) setAt(p core.Position) *Set {
 // Config returns the configuration of a state machine that advances the change to until.
 func (ch *Change) Config(until core.ChangeStage, maxTTL time.Duration, bugs core.Bugs) core.SetChangeConfig {
 	cfg := core.SetChangeConfig{
-		From: ch.Old.Print, Joint: ch.Joint.Print, To: ch.New.Print, Until: until,
-		Request: core.Request{MaxTTL: maxTTL, Set: ch.Joint.Print}, CallLimit: time.Second, Bugs: bugs,
+		From: ch.Old.Fingerprint, Joint: ch.Joint.Fingerprint, To: ch.New.Fingerprint, Until: until,
+		Request: core.Request{MaxTTL: maxTTL, Set: ch.Joint.Fingerprint}, CallLimit: time.Second, Bugs: bugs,
 	}
 	cfg.OldStores, cfg.Old = ch.within(ch.Old)
 	cfg.NewStores, cfg.New = ch.within(ch.New)
@@ -60,12 +60,12 @@ type follower struct {
 
 // startFollowing makes a starting client follow the change, if it knows both sets.
 func (c *Client) startFollowing() {
-	ch := c.w.cfg.Change
+	ch := c.sim.cfg.Change
 	if ch == nil || !ch.Follows(c.id) {
 		return
 	}
-	f := &follower{reading: ch.Config(core.ChangeNone, c.w.cfg.MaxTTL, c.w.cfg.Bugs)}
-	f.bridge = &core.Bridge{Old: f.reading.Old, Joint: ch.Joint.Rule, OldStores: f.reading.OldStores, From: ch.Old.Print}
+	f := &follower{reading: ch.Config(core.ChangeNone, c.sim.cfg.MaxTTL, c.sim.cfg.Bugs)}
+	f.bridge = &core.Bridge{Old: f.reading.Old, Joint: ch.Joint.Rule, OldStores: f.reading.OldStores, From: ch.Old.Fingerprint}
 	for ch.setAt(f.Position) != c.set {
 		f.Position++
 	}
@@ -76,7 +76,7 @@ func (c *Client) startFollowing() {
 			c.After(stagePollInterval, tick)
 		}
 	}
-	c.After(c.w.upTo(OfWork, stagePollInterval), tick)
+	c.After(c.sim.upTo(OfWork, stagePollInterval), tick)
 }
 
 // readStage reads the stage of the change and passes the result to all leases.
@@ -95,7 +95,7 @@ func (c *Client) readStage() {
 		c.After(0, func() {
 			f.polling = false
 			f.Observe(f.Locate(f.reading, reading.Members()))
-			c.use(c.w.cfg.Change.setAt(f.Position))
+			c.use(c.sim.cfg.Change.setAt(f.Position))
 			for _, l := range slices.Clone(c.leases) {
 				l.m.Retarget(c.Now(), f.Position)
 				l.settle()
@@ -113,7 +113,7 @@ func (l *Lease) move() {
 		for len(l.pending) > 0 {
 			l.finishCall(l.pending[0].store, l.pending[0].seq, core.Unknown)
 		}
-		l.set = c.w.cfg.Change.setAt(to)
+		l.set = c.sim.cfg.Change.setAt(to)
 		sources := make([]core.Set, len(l.set.Members))
 		for i, store := range from.Members {
 			if j := slices.Index(l.set.Members, store); j >= 0 {
@@ -128,7 +128,7 @@ func (l *Lease) move() {
 		}
 		cfg := l.config()
 		l.m.Move(c.Now(), core.Move{To: to, Config: &cfg, Ranking: cfg.Ranking, Sources: sources})
-		c.w.reportOf(l).Moves++
+		c.sim.reportOf(l).Moves++
 	}
 }
 
@@ -137,9 +137,9 @@ func (l *Lease) restart() {
 	l.c.After(0, func() {
 		r := l.request
 		if r.Wait > 0 {
-			r.Wait = max(r.Wait-(l.c.w.now-l.began), time.Millisecond)
+			r.Wait = max(r.Wait-(l.c.sim.now-l.began), time.Millisecond)
 		}
-		r.place = l.m.Place()
+		r.place = l.m.QueuePosition()
 		l.c.Acquire(r, l.onNotice)
 	})
 }

@@ -21,7 +21,7 @@ type Request struct {
 	Force      bool          // take the lock from its holder
 	Order      core.Order
 
-	place core.Place // of the acquisition that this one continues
+	place core.QueuePosition // of the acquisition that this one continues
 }
 
 // Lease is an acquisition, and the lease if it succeeds.
@@ -44,11 +44,11 @@ type Lease struct {
 	holding             bool
 	until               time.Duration // validUntil in true time
 	began               time.Duration
-	acquired            time.Duration // the constant never until the lock is acquired
-	tenure              tenure        // the most recent period as a writer
-	promotionRequested  time.Duration // when a promotion was last requested
-	priorToken          int64         // highest token that was held when this acquisition began
-	priorExclusiveToken int64         // likewise, for exclusive leases only
+	acquired            time.Duration   // the constant never until the lock is acquired
+	exclusive           exclusivePeriod // the most recent period as a writer
+	promotionRequested  time.Duration   // when a promotion was last requested
+	priorToken          int64           // highest token that was held when this acquisition began
+	priorExclusiveToken int64           // likewise, for exclusive leases only
 
 	attemptStart   clock.Instant // when the first request of the attempt was sent
 	attempt        uint32
@@ -72,37 +72,37 @@ type Lease struct {
 // Acquire starts an acquisition. onNotice is called for each notice of the lease in a separate,
 // later event, and never while the process is paused.
 func (c *Client) Acquire(r Request, onNotice func(*Lease, core.Notice)) *Lease {
-	w := c.w
+	sim := c.sim
 	if c.closing {
 		if onNotice != nil {
 			c.After(0, func() { onNotice(nil, core.Notice{Kind: core.NoticeFailed, End: core.EndClosed}) })
 		}
 		return nil
 	}
-	w.leases++
-	l := &Lease{serial: w.leases, isProbe: w.healed, request: r, key: r.Key, mode: r.Mode, onNotice: onNotice, ttl: r.TTL, began: w.now, acquired: never}
+	sim.leases++
+	l := &Lease{serial: sim.leases, isProbe: sim.healed, request: r, key: r.Key, mode: r.Mode, onNotice: onNotice, ttl: r.TTL, began: sim.now, acquired: never}
 	if l.ttl == 0 {
-		l.ttl = w.cfg.TTL
+		l.ttl = sim.cfg.TTL
 	}
-	w.reportOf(l).Asked++
-	k := w.keys[r.Key]
+	sim.reportOf(l).Asked++
+	k := sim.keys[r.Key]
 	l.c, l.set = c, c.set
 	l.priorToken, l.priorExclusiveToken = k.maxToken, k.maxExclusiveToken
-	if !w.cfg.Mutant.Has(OwnersRepeat) {
+	if !sim.cfg.Mutant.Has(OwnersRepeat) {
 		binary.BigEndian.PutUint16(l.id[:], uint16(l.serial))
 		binary.BigEndian.PutUint64(l.id[8:], uint64(l.serial))
 	}
 	cfg := l.config()
-	cfg.Seed = w.choices.Choose(OfWork, 1<<32)
+	cfg.Seed = sim.choices.Choose(OfWork, 1<<32)
 	l.m = core.NewLease(cfg)
 	if c.follower != nil {
 		l.m.Follow(c.follower.Position.ForAcquisition())
-		l.m.TakePlace(r.place)
+		l.m.SetQueuePosition(r.place)
 	}
 	l.validUntil = -core.Never
 	l.driver = driver{c: c, m: l.m, lease: l, members: l.set.Members, timer: never, pending: make([]pendingCall, 0, l.set.Rule.N()), health: &c.health[0]}
 	c.leases = append(c.leases, l)
-	w.emit(Event{What: Asks, Client: c.id, Store: -1, Lease: l.serial, Key: l.key, Mode: l.mode})
+	sim.emit(Event{What: Asks, Client: c.id, Store: -1, Lease: l.serial, Key: l.key, Mode: l.mode})
 	c.sweep()
 	l.updateLatencies(c.Now())
 	l.joinWatcher()
@@ -113,34 +113,34 @@ func (c *Client) Acquire(r Request, onNotice func(*Lease, core.Notice)) *Lease {
 
 // config returns the configuration of the lease's state machine on its current set.
 func (l *Lease) config() core.LeaseConfig {
-	w, r := l.c.w, &l.request
-	limit := w.ttlLimit(l.set)
+	sim, r := l.c.sim, &l.request
+	limit := sim.ttlLimit(l.set)
 	ttl := min(l.ttl, limit)
-	k := w.keys[l.key]
+	k := sim.keys[l.key]
 	cfg := core.LeaseConfig{
 		Config: core.Config{
-			Rule: l.set.Rule, Ranking: core.RankingOf(l.contactOrder(k)...), Within: ttl, CallLimit: w.cfg.CallLimit, ReleaseLimit: w.cfg.ReleaseLimit,
-			DriftPPM: w.cfg.DriftPPM, DriftFixed: w.cfg.DriftFixed, Bugs: w.cfg.Bugs, Composite: w.zone != nil,
-			Request: core.Request{Key: k.name, Mode: r.Mode, Order: r.Order, TTL: ttl, MaxTTL: w.maxTTL(l.set), Set: l.set.Print},
+			Rule: l.set.Rule, Ranking: core.RankingOf(l.contactOrder(k)...), AttemptTimeout: ttl, CallLimit: sim.cfg.CallLimit, ReleaseLimit: sim.cfg.ReleaseLimit,
+			DriftPPM: sim.cfg.DriftPPM, DriftFixed: sim.cfg.DriftFixed, Bugs: sim.cfg.Bugs, Composite: sim.zone != nil,
+			Request: core.Request{Key: k.name, Mode: r.Mode, Order: r.Order, TTL: ttl, MaxTTL: sim.maxTTL(l.set), Set: l.set.Fingerprint},
 		},
 		FailOnOutage: r.FailOutage, Wait: r.Wait, MaxHold: r.MaxHold,
-		BackoffMin: w.cfg.BackoffMin, BackoffMax: w.cfg.BackoffMax, TTLLimit: limit,
+		BackoffMin: sim.cfg.BackoffMin, BackoffMax: sim.cfg.BackoffMax, TTLLimit: limit,
 	}
 	cfg.Request.Owner.ID = l.id
 	if !r.NoRenew {
-		cfg.RenewEvery = max(min(w.cfg.RenewEvery, ttl/2), 0)
+		cfg.RenewEvery = max(min(sim.cfg.RenewEvery, ttl/2), 0)
 	}
-	if w.cfg.Doubles {
+	if sim.cfg.Doubles {
 		cfg.Doubles = core.Full(l.set.Rule.N())
 	}
 	if r.Force {
 		cfg.Request.Kind = core.Force
 	}
-	if cfg.Watch = w.cfg.Watches; cfg.Watch && r.Wait != 0 {
+	if cfg.Watch = sim.cfg.Watches; cfg.Watch && r.Wait != 0 {
 		cfg.Request.Wait = core.WaitWatch
-		cfg.Queues = w.cfg.Queues && !r.Force
+		cfg.Queues = sim.cfg.Queues && !r.Force
 	}
-	if f := l.c.follower; f != nil && l.set == w.cfg.Change.Joint {
+	if f := l.c.follower; f != nil && l.set == sim.cfg.Change.Joint {
 		cfg.Bridge = f.bridge
 	}
 	return cfg
@@ -176,8 +176,8 @@ func (l *Lease) Release() {
 		return
 	}
 	if !l.releasing && l.m.Stage() >= core.StageHeld && l.m.Stage() != core.StageFailed && l.m.Stage() != core.StageRollingBack {
-		l.c.w.checkStray(l)
-		l.c.w.emit(Event{What: GivesBack, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key})
+		l.c.sim.checkStray(l)
+		l.c.sim.emit(Event{What: GivesBack, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key})
 		l.releasing = true
 	}
 	l.retired = false
@@ -200,20 +200,20 @@ func (l *Lease) Cancel() {
 // same serial.
 func (l *Lease) Extend(serial uint32, ttl time.Duration) {
 	if !l.dead && !l.retired {
-		l.m.Extend(l.c.Now(), serial, min(ttl, l.c.w.ttlLimit(l.set)))
+		l.m.Extend(l.c.Now(), serial, min(ttl, l.c.sim.ttlLimit(l.set)))
 		l.settle()
 	}
 }
 
 // settled handles the machine's notices.
 func (l *Lease) settled() {
-	w := l.c.w
+	sim := l.c.sim
 	l.move()
 	l.checkMode()
 	l.checkValidity() // first, because notices refer to the lease's current state
-	w.notices = l.m.AppendNotices(w.notices[:0])
-	for _, n := range w.notices {
-		w.recordNotice(l, n)
+	sim.notices = l.m.AppendNotices(sim.notices[:0])
+	for _, n := range sim.notices {
+		sim.recordNotice(l, n)
 		if n.Kind == core.NoticeAttempt || n.Kind == core.NoticeStartWatch {
 			l.subscribe()
 		}
@@ -222,7 +222,7 @@ func (l *Lease) settled() {
 			continue
 		}
 		if n.Kind == core.NoticeFailed && n.Failure == core.FailureMismatch && l.c.follower == nil {
-			l.c.use(w.set())
+			l.c.use(sim.set())
 		}
 		if l.onNotice != nil && n.Kind != core.NoticeRenewed && n.Kind != core.NoticeAttempt {
 			l.notifyProgram(n)
@@ -245,13 +245,13 @@ func (l *Lease) retire() {
 	l.retired = true
 	l.clean = l.m.Quorum().Unreleased() == 0 && (l.m.Stage() != core.StageLost || l.releasing || l.m.Reason() == core.LostClosed)
 	l.c.leases = slices.DeleteFunc(l.c.leases, func(o *Lease) bool { return o == l })
-	l.c.w.checkLeftovers(l)
+	l.c.sim.checkLeftovers(l)
 	l.c.finishCloseIfIdle()
 }
 
-// tenure is a period during which a lease is exclusive. Fenced resources use its token to reject
+// exclusivePeriod is a period during which a lease is exclusive. Fenced resources use its token to reject
 // stale writes.
-type tenure struct {
+type exclusivePeriod struct {
 	token    int64
 	began    time.Duration // when the exclusive lock was requested
 	acquired time.Duration
@@ -260,8 +260,8 @@ type tenure struct {
 // Promote requests an upgrade to an exclusive lease. onNotice receives NoticeChanged.
 func (l *Lease) Promote(serial uint32) {
 	if !l.dead && !l.retired {
-		k := l.c.w.keys[l.key]
-		l.promotionRequested, l.priorToken = l.c.w.now, k.maxToken
+		k := l.c.sim.keys[l.key]
+		l.promotionRequested, l.priorToken = l.c.sim.now, k.maxToken
 		l.m.Promote(l.c.Now(), serial)
 		l.settle()
 	}
@@ -284,38 +284,38 @@ func (l *Lease) checkMode() {
 	if l.m.Stage() != core.StageHeld || l.stage != core.StageHeld || mode == l.mode {
 		return
 	}
-	w := l.c.w
+	sim := l.c.sim
 	l.mode = mode
 	e := Event{What: Demotes, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key, Mode: mode, Token: l.token, Until: l.until}
 	if mode == core.Shared {
-		w.report.Demoted++
-		w.emit(e)
+		sim.report.Demoted++
+		sim.emit(e)
 		return
 	}
 	// For the checks, a promotion is an acquisition that began when it was requested.
-	w.report.Promoted++
+	sim.report.Promoted++
 	l.token, l.grantsAbove = l.m.Quorum().Token(), 0
 	l.until = l.c.clock.due(l.m.Until())
-	w.checkToken(l)
-	l.tenure = tenure{token: l.token, began: l.promotionRequested, acquired: w.now}
-	w.checkExclusion(w.keys[l.key], l)
+	sim.checkToken(l)
+	l.exclusive = exclusivePeriod{token: l.token, began: l.promotionRequested, acquired: sim.now}
+	sim.checkExclusion(sim.keys[l.key], l)
 	e.What, e.Token, e.Until = Promotes, l.token, l.until
-	w.emit(e)
+	sim.emit(e)
 }
 
 // recordNotice counts and checks a notice of a lease.
-func (w *World) recordNotice(l *Lease, n core.Notice) {
-	r := w.reportOf(l)
+func (sim *Simulation) recordNotice(l *Lease, n core.Notice) {
+	r := sim.reportOf(l)
 	e := Event{Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key, Mode: l.mode}
 	switch n.Kind {
 	case core.NoticeAcquired:
 		r.Acquired++
-		r.Taken.Count(w.now - l.began)
-		w.checkWait(l)
+		r.Taken.Count(sim.now - l.began)
+		sim.checkWait(l)
 		l.token = l.m.Quorum().Token()
 		e.What, e.Token, e.Until = Acquires, l.token, l.until
-		l.tenure = tenure{token: l.token, began: l.began, acquired: l.acquired}
-		w.checkToken(l)
+		l.exclusive = exclusivePeriod{token: l.token, began: l.began, acquired: l.acquired}
+		sim.checkToken(l)
 	case core.NoticeAttempt:
 		e.What, e.Failure = Retries, n.Failure
 		if n.Failure == core.FailureHeld {
@@ -323,7 +323,7 @@ func (w *World) recordNotice(l *Lease, n core.Notice) {
 		}
 	case core.NoticeFailed:
 		e.What, e.Failure = Fails, n.Failure
-		w.checkWait(l)
+		sim.checkWait(l)
 		r.Failed[n.Failure]++
 	case core.NoticeRenewed:
 		r.Renewed++
@@ -335,29 +335,29 @@ func (w *World) recordNotice(l *Lease, n core.Notice) {
 		if n.OK {
 			return // reported when the mode changed
 		}
-		r.Stayed++
+		r.ModeChangesFailed++
 		e.What, e.Failure = Stays, n.Failure
 	case core.NoticeLost:
 		r.Lost[n.Reason]++
 		e.What, e.Reason, e.Token = Loses, n.Reason, l.token
-		r.Held.Count(w.now - l.acquired)
+		r.Held.Count(sim.now - l.acquired)
 	case core.NoticeReleased:
 		r.Released++
 		e.What = IsFree
 		if l.m.Stage() == core.StageReleased {
-			r.Held.Count(w.now - l.acquired)
+			r.Held.Count(sim.now - l.acquired)
 		}
 	default:
 		return
 	}
-	w.emit(e)
+	sim.emit(e)
 }
 
 // reportOf returns the report in which a lease is counted. The probe acquisitions of the second
 // phase are excluded from the main report.
-func (w *World) reportOf(l *Lease) *Report {
+func (sim *Simulation) reportOf(l *Lease) *Report {
 	if l.isProbe {
-		return &w.probed
+		return &sim.probed
 	}
-	return w.report
+	return sim.report
 }

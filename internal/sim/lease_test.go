@@ -71,8 +71,8 @@ func TestReadersAndWritersUnderFaults(t *testing.T) {
 		}
 		total.Add(r)
 	}
-	t.Logf("%d runs, %d acquired, %d promoted, %d demoted, %d failed mode changes", n, total.Acquired, total.Promoted, total.Demoted, total.Stayed)
-	if total.Promoted < int(n)/4 || total.Demoted < int(n) || total.Stayed < int(n) {
+	t.Logf("%d runs, %d acquired, %d promoted, %d demoted, %d failed mode changes", n, total.Acquired, total.Promoted, total.Demoted, total.ModeChangesFailed)
+	if total.Promoted < int(n)/4 || total.Demoted < int(n) || total.ModeChangesFailed < int(n) {
 		t.Error("the seeds produced too few relevant events")
 	}
 }

@@ -11,25 +11,25 @@ import (
 // Set is a client's configuration of stores and strategy. The default is all stores with the
 // simulation's rule.
 type Set struct {
-	Print   uint64     // fingerprint
-	Members []int      // global store indexes; nil means all
-	Rule    *core.Rule // over the members
+	Fingerprint uint64     // fingerprint
+	Members     []int      // global store indexes; nil means all
+	Rule        *core.Rule // over the members
 
 	MaxTTL   time.Duration // 0 is Config.MaxTTL, which must not be shorter
 	TTLLimit time.Duration // the longest TTL that clients use; 0 is MaxTTL
 }
 
-func (w *World) maxTTL(s *Set) time.Duration { return cmp.Or(s.MaxTTL, w.cfg.MaxTTL) }
+func (sim *Simulation) maxTTL(s *Set) time.Duration { return cmp.Or(s.MaxTTL, sim.cfg.MaxTTL) }
 
-func (w *World) ttlLimit(s *Set) time.Duration { return cmp.Or(s.TTLLimit, w.maxTTL(s)) }
+func (sim *Simulation) ttlLimit(s *Set) time.Duration { return cmp.Or(s.TTLLimit, sim.maxTTL(s)) }
 
 // set returns the set for a client that starts, or whose current set was rejected by a
 // store.
-func (w *World) set() *Set {
-	if w.cfg.Latest != nil {
-		return w.cfg.Latest()
+func (sim *Simulation) set() *Set {
+	if sim.cfg.CurrentSet != nil {
+		return sim.cfg.CurrentSet()
 	}
-	return w.defaultSet
+	return sim.defaultSet
 }
 
 // use switches the client to s for all new operations. It discards the client's per-store state,
@@ -38,13 +38,13 @@ func (c *Client) use(s *Set) {
 	if c.set == s {
 		return
 	}
-	c.set, c.health, c.lastSweep = s, make([]core.Health, 1+c.w.cfg.Zones), 0
-	c.endRefills()
+	c.set, c.health, c.lastSweep = s, make([]core.Health, 1+c.sim.cfg.Zones), 0
+	c.endRecoveries()
 }
 
-// serving reports whether a store is currently in use.
-func (w *World) serving(store int) bool {
-	s := w.set()
+// configuredFor reports whether a store is currently in use.
+func (sim *Simulation) configuredFor(store int) bool {
+	s := sim.set()
 	return s.Members == nil || slices.Contains(s.Members, store)
 }
 
@@ -69,7 +69,7 @@ func (c *Client) Operate(m machine, done func() bool) {
 	e := &operation{done: done}
 	e.driver = driver{c: c, m: m, operation: e, timer: never}
 	c.operations = append(c.operations, e)
-	c.w.refilling++
+	c.sim.recovering++
 	e.settle()
 }
 
@@ -82,6 +82,6 @@ func (e *operation) settled() {
 func (e *operation) end() {
 	if !e.dead {
 		e.dead = true
-		e.c.w.refilling--
+		e.c.sim.recovering--
 	}
 }

@@ -30,9 +30,9 @@ const changeTTL = 2 * time.Second
 // newMembershipChange returns a change between two majority sets among n stores.
 func newMembershipChange(n int, old, new []int) *membershipChange {
 	m := &membershipChange{Change: Change{
-		Old:   &Set{Print: 1, Members: old, Rule: core.Majority(len(old))},
-		Joint: &Set{Print: 2},
-		New:   &Set{Print: 3, Members: new, Rule: core.Majority(len(new))},
+		Old:   &Set{Fingerprint: 1, Members: old, Rule: core.Majority(len(old))},
+		Joint: &Set{Fingerprint: 2},
+		New:   &Set{Fingerprint: 3, Members: new, Rule: core.Majority(len(new))},
 	}}
 	for i := range n {
 		m.Joint.Members = append(m.Joint.Members, i)
@@ -62,18 +62,18 @@ func (m *membershipChange) nextStep(c *Client) {
 	}
 	var delay time.Duration
 	if !c.Stopping() {
-		delay = c.w.upTo(OfWork, m.steps[0].delay)
+		delay = c.sim.upTo(OfWork, m.steps[0].delay)
 	}
 	c.After(delay, func() { m.runStep(c) })
 }
 
 func (m *membershipChange) runStep(c *Client) {
 	step := m.steps[0]
-	change := core.NewSetChange(m.Config(step.until, c.w.cfg.MaxTTL, c.w.cfg.Bugs))
+	change := core.NewSetChange(m.Config(step.until, c.sim.cfg.MaxTTL, c.sim.cfg.Bugs))
 	change.Start(c.Now())
 	interruptAt := core.Never
 	if step.interrupt > 0 {
-		interruptAt = c.Now().Add(c.w.upTo(OfWork, step.interrupt))
+		interruptAt = c.Now().Add(c.sim.upTo(OfWork, step.interrupt))
 	}
 	c.Operate(change, func() bool {
 		switch {
@@ -82,7 +82,7 @@ func (m *membershipChange) runStep(c *Client) {
 			return false
 		case change.Failed() && step.until == core.ChangeOld: // it is too late to abandon the change
 		case change.Failed():
-			c.w.violate(Progress, -1, "the change failed before stage %d", step.until)
+			c.sim.violate(Progress, -1, "the change failed before stage %d", step.until)
 			return true
 		case change.Stage() == core.ChangeOld:
 			m.latest = m.Old
@@ -106,8 +106,8 @@ func (m *membershipChange) runStep(c *Client) {
 func (m *membershipChange) config(bugs core.Bugs) Config {
 	return Config{
 		Stores: len(m.Joint.Members), Rule: m.Joint.Rule, Clients: 4, Keys: 1, TTL: changeTTL, MaxTTL: 2 * changeTTL, Duration: 30 * time.Second,
-		Latest: func() *Set { return m.latest }, Chore: m.operate, Bugs: bugs,
-		Busy: func() bool { return !m.done },
+		CurrentSet: func() *Set { return m.latest }, Background: m.operate, Bugs: bugs,
+		BackgroundBusy: func() bool { return !m.done },
 	}
 }
 

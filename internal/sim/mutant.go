@@ -13,29 +13,29 @@ type Mutant uint32
 
 // The injectable bugs.
 const (
-	NoTombstones          Mutant = 1 << iota // a store ignores tombstones
-	ForgetsUnseen                            // a store that has lost everything votes immediately
-	RollsBackUnseen                          // a store that has lost its latest writes votes immediately
-	ShortQuarantine                          // a quarantine ends immediately
-	ExtendRevives                            // extending an expired vote creates a new one
-	ReleaseTakesAll                          // releasing an attempt also releases later ones
-	RaiseUnread                              // a store ends its quarantine without the steps of the others
-	DisjointQuorums                          // the strategy allows two quorums without a common store
-	CallsWithoutLimit                        // calls never time out
-	FenceLooksAway                           // the resource does not check tokens
-	RefillsOutliveClose                      // a closed Locker continues its refills
-	InnerRollsBack                           // a nested set releases and repairs by itself, like a lease
-	SharesWithAll                            // a store admits readers while a writer holds the lock
-	TwinsUnseen                              // a client counts one server twice if it has two names
-	OwnersRepeat                             // every owner has the same ID: violates an assumption
-	PromotesBesideReaders                    // a store promotes a reader while others read
-	DemotesUnmarked                          // after a demotion, a store forgets that there was a writer
-	TurnsNeverEnd                            // an unused turn never expires
-	HeadsStay                                // an older waiter does not replace the head of the queue
-	ForceSpares                              // a forced acquisition leaves the other votes in place
-	NoRepairs                                // missing votes are never repaired; this is safe, but leases are lost sooner
-	WholeSteps                               // a raise rounds up to the next step, as in earlier releases
-	SomeWholeSteps                           // every second client uses WholeSteps; safe while a quorum keeps its data
+	NoTombstones           Mutant = 1 << iota // a store ignores tombstones
+	ForgetsUnseen                             // a store that has lost everything votes immediately
+	RollbackUndetected                        // a store that has lost its latest writes votes immediately
+	ShortQuarantine                           // a quarantine ends immediately
+	ExtendRevives                             // extending an expired vote creates a new one
+	ReleaseTakesAll                           // releasing an attempt also releases later ones
+	RaiseWithoutReading                       // a store ends its quarantine without the steps of the others
+	DisjointQuorums                           // the strategy allows two quorums without a common store
+	CallsWithoutLimit                         // calls never time out
+	FenceIgnoresTokens                        // the resource does not check tokens
+	RecoveriesOutliveClose                    // a closed Locker continues its recoveries
+	NestedSetRollsBack                        // a nested set releases and repairs by itself, like a lease
+	ReadersDuringWriter                       // a store admits readers while a writer holds the lock
+	TwinsUndetected                           // a client counts one server twice if it has two names
+	OwnersRepeat                              // every owner has the same ID: violates an assumption
+	PromotesDespiteReaders                    // a store promotes a reader while others read
+	DemotesUnmarked                           // after a demotion, a store forgets that there was a writer
+	TurnsNeverEnd                             // an unused turn never expires
+	QueueHeadNotReplaced                      // an older waiter does not replace the head of the queue
+	ForceKeepsVotes                           // a forced acquisition leaves the other votes in place
+	NoRepairs                                 // missing votes are never repaired; this is safe, but leases are lost sooner
+	WholeSteps                                // a raise rounds up to the next step, as in earlier releases
+	SomeWholeSteps                            // every second client uses WholeSteps; safe while a quorum keeps its data
 )
 
 var mutantNames = [...]string{
@@ -61,10 +61,10 @@ func (m Mutant) String() string {
 func (m Mutant) Has(bug Mutant) bool { return m&bug != 0 }
 
 // apply executes a request on a store with the injected bugs.
-func (m Mutant) apply(w *World, n *node, msg *message) (core.Answer, []core.Wake) {
-	req, now := msg.req, n.time(w.now)
+func (m Mutant) apply(sim *Simulation, n *node, msg *message) (core.Response, []core.Wake) {
+	req, now := msg.req, n.time(sim.now)
 	if m.Has(NoRepairs) && req.Kind == core.Repair {
-		return core.Answer{Outcome: core.Contended}, nil
+		return core.Response{Outcome: core.Contended}, nil
 	}
 	if m.Has(WholeSteps) || m.Has(SomeWholeSteps) && msg.d.c.id%2 == 0 {
 		req.Raise.Ceiling = 0
@@ -78,31 +78,31 @@ func (m Mutant) apply(w *World, n *node, msg *message) (core.Answer, []core.Wake
 	if m.Has(ReleaseTakesAll) && req.Verb == core.Release {
 		req.Owner.Attempt = 1 << 30
 	}
-	if m.Has(RaiseUnread) {
+	if m.Has(RaiseWithoutReading) {
 		req.Raise.Step, req.Raise.Ceiling = 0, 0
 		if req.Verb == core.Raise {
 			n.store.Record.Step, n.store.Record.Base = 0, 0
 		}
 	}
-	if m.Has(PromotesBesideReaders) && req.Kind == core.Convert && req.Mode == core.Exclusive {
+	if m.Has(PromotesDespiteReaders) && req.Kind == core.Convert && req.Mode == core.Exclusive {
 		req.Kind = core.Force
 	}
-	if m.Has(SharesWithAll) && req.Mode == core.Shared && req.Verb == core.Acquire {
+	if m.Has(ReadersDuringWriter) && req.Mode == core.Shared && req.Verb == core.Acquire {
 		req.Kind = core.Force
-		a, wakes := n.store.Carry(req, now)
+		a, wakes := n.store.ApplyWithWakes(req, now)
 		a.Mode = core.Shared
 		return a, wakes
 	}
 	ticket := req.Ticket
-	if req.Wait.Queued() && n.store.Look(req.Key) != nil {
-		m.applyToQueue(n.store.Look(req.Key), &req)
+	if req.Wait.Queued() && n.store.View(req.Key) != nil {
+		m.applyToQueue(n.store.View(req.Key), &req)
 	}
-	a, wakes := n.store.Carry(req, now)
-	if m.Has(HeadsStay) && ticket > 0 {
+	a, wakes := n.store.ApplyWithWakes(req, now)
+	if m.Has(QueueHeadNotReplaced) && ticket > 0 {
 		a.Ticket = ticket
 	}
 	if m.Has(DemotesUnmarked) && req.Kind == core.Convert && req.Mode == core.Shared && a.Outcome == core.Granted {
-		n.store.Look(req.Key).Writer = false
+		n.store.View(req.Key).Writer = false
 	}
 	if m.Has(ExtendRevives) && req.Verb == core.Extend && a.Outcome == core.NotHeld {
 		req.Verb = core.Acquire
@@ -114,28 +114,28 @@ func (m Mutant) apply(w *World, n *node, msg *message) (core.Answer, []core.Wake
 }
 
 // applyToQueue applies the injected bugs to a queue request.
-func (m Mutant) applyToQueue(name *model.Name, req *core.Request) {
+func (m Mutant) applyToQueue(state *model.KeyState, req *core.Request) {
 	if m.Has(TurnsNeverEnd) {
-		for i := range name.Queue {
-			if e := &name.Queue[i]; e.Turn > 0 {
+		for i := range state.Queue {
+			if e := &state.Queue[i]; e.Turn > 0 {
 				e.Turn = e.Until
 			}
 		}
 	}
-	if m.Has(HeadsStay) {
-		if q := name.Queue; len(q) > 0 && q[0].Turn > 0 && q[0].Ticket > req.Ticket && q[0].Owner.ID != req.Owner.ID {
+	if m.Has(QueueHeadNotReplaced) {
+		if q := state.Queue; len(q) > 0 && q[0].Turn > 0 && q[0].Ticket > req.Ticket && q[0].Owner.ID != req.Owner.ID {
 			req.Ticket = q[0].Ticket + 1
 		}
 	}
 }
 
 // restarted applies the bugs that hide a data loss when a store restarts.
-func (m Mutant) restarted(w *World, f *Fault, n *node) {
+func (m Mutant) restarted(sim *Simulation, f *Fault, n *node) {
 	switch {
 	case m.Has(ForgetsUnseen) && f.Kind == Forget:
-		now := n.time(w.now)
+		now := n.time(sim.now)
 		n.store = model.NewStore(n.store.Record.Member, n.store.Server, n.store.Record.Run, now)
-	case m.Has(RollsBackUnseen) && f.Kind == RollBack && n.snapshot != nil:
+	case m.Has(RollbackUndetected) && f.Kind == RollBack && n.snapshot != nil:
 		n.store.Record.Standing = n.snapshot.Record.Standing
 	}
 }

@@ -26,8 +26,8 @@ type mutantCase struct {
 // contendedConfig is a simulation in which a lock changes hands all the time.
 func contendedConfig(late uint64, only ...FaultKind) Config {
 	c := Config{
-		Stores: 3, Clients: 5, Keys: 1, TTL: time.Second, MaxTTL: time.Second, Duration: 15 * time.Second, Only: only,
-		Work: Work{Think: 50 * time.Millisecond, Hold: time.Second, Shared: 100_000, Brief: 300_000, AnyWay: million},
+		Stores: 3, Clients: 5, Keys: 1, TTL: time.Second, MaxTTL: time.Second, Duration: 15 * time.Second, OnlyFaults: only,
+		Work: Work{Think: 50 * time.Millisecond, Hold: time.Second, Shared: 100_000, ReleaseImmediately: 300_000, AnyWay: million},
 	}
 	c.Plan.Noise = Noise{Base: time.Millisecond, Spread: 50 * time.Millisecond, Loss: 20_000, Late: late, LateBy: time.Second, Pauses: 5_000}
 	return c
@@ -37,7 +37,7 @@ func contendedConfig(late uint64, only ...FaultKind) Config {
 // twice. Only the order of tokens is checked.
 func expiringVotesConfig() Config {
 	c := contendedConfig(100_000, Drop, Drop, Slow)
-	c.Unsteady = true
+	c.UnboundedDrift = true
 	c.Plan.Noise.Double, c.Plan.Noise.Spread = 300_000, 200*time.Millisecond
 	return c
 }
@@ -66,24 +66,24 @@ var mutantCases = []mutantCase{
 	{name: "no drift allowance", bugs: core.BugNoDrift, checkers: []Checker{Remaining}},
 	{name: "high-water marks are read before the quarantine ends", checkers: []Checker{Order}, scenario: "early-read-of-steps"},
 	{name: "unused stores vote although other stores show earlier use", checkers: []Checker{Exclusion}, scenario: "naive-spares"},
-	{name: "responses to earlier attempts count", bugs: core.BugVoidCounts, checkers: []Checker{Exclusion, Sharing}, base: contendedConfig(100_000)},
+	{name: "responses to earlier attempts count", bugs: core.BugStaleResponseCounts, checkers: []Checker{Exclusion, Sharing}, base: contendedConfig(100_000)},
 	{name: "a late vote is not released", bugs: core.BugLateGrantKept, checkers: []Checker{Stray}, base: contendedConfig(0, Slow)},
 	{name: "a lost lease becomes valid again", bugs: core.BugReviveLost, checkers: []Checker{AfterEnd}},
 	{name: "stores ignore tombstones", mutant: NoTombstones, checkers: []Checker{LeftBehind}},
 	{name: "a wiped store skips the quarantine", mutant: ForgetsUnseen, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Forget)},
-	{name: "a rolled-back store skips the quarantine", mutant: RollsBackUnseen, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, RollBack, Partition)},
+	{name: "a rolled-back store skips the quarantine", mutant: RollbackUndetected, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, RollBack, Partition)},
 	{name: "the quarantine ends immediately", mutant: ShortQuarantine, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Forget)},
 	{name: "an extension revives an expired vote", mutant: ExtendRevives, checkers: []Checker{LeftBehind}},
 	{name: "a release also removes later attempts", mutant: ReleaseTakesAll, checkers: []Checker{Exclusion, Sharing}, base: contendedConfig(100_000)},
-	{name: "recovery ignores the other stores' high-water marks", mutant: RaiseUnread, checkers: []Checker{Order}, scenario: "leaving-unread"},
+	{name: "recovery ignores the other stores' high-water marks", mutant: RaiseWithoutReading, checkers: []Checker{Order}, scenario: "leaving-unread"},
 	{name: "quorums are disjoint", mutant: DisjointQuorums, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: Config{Rule: core.Tabulate(5, func(s core.Set) bool { return s.Len() >= 2 })}},
 	{name: "calls never time out", mutant: CallsWithoutLimit, checkers: []Checker{Progress}},
-	{name: "the resource does not check tokens", mutant: FenceLooksAway, checkers: []Checker{Fence}},
-	{name: "recovery continues after Close", mutant: RefillsOutliveClose, checkers: []Checker{AfterEnd}, base: with(contendedConfig(0, Restart), func(c *Config) { c.Work.Close = 900_000 })},
+	{name: "the resource does not check tokens", mutant: FenceIgnoresTokens, checkers: []Checker{Fence}},
+	{name: "recovery continues after Close", mutant: RecoveriesOutliveClose, checkers: []Checker{AfterEnd}, base: with(contendedConfig(0, Restart), func(c *Config) { c.Work.Close = 900_000 })},
 	{name: "no write-back, in nested sets", bugs: core.BugNoWriteBack, checkers: []Checker{Order, Unique}, base: Config{Stores: 9, Zones: 3}},
-	{name: "a nested set rolls back independently", mutant: InnerRollsBack, checkers: []Checker{LeftBehind}, base: nestedConfig()},
-	{name: "readers are admitted while a writer holds the lock", mutant: SharesWithAll, checkers: []Checker{Sharing}},
-	{name: "a reader is promoted while other readers remain", mutant: PromotesBesideReaders, checkers: []Checker{Sharing}, base: readWriteConfig()},
+	{name: "a nested set rolls back independently", mutant: NestedSetRollsBack, checkers: []Checker{LeftBehind}, base: nestedConfig()},
+	{name: "readers are admitted while a writer holds the lock", mutant: ReadersDuringWriter, checkers: []Checker{Sharing}},
+	{name: "a reader is promoted while other readers remain", mutant: PromotesDespiteReaders, checkers: []Checker{Sharing}, base: readWriteConfig()},
 	{name: "a demotion clears the writer flag", mutant: DemotesUnmarked, checkers: []Checker{Order}, base: readWriteConfig()},
 	{name: "a failed promotion is undone by a release", bugs: core.BugUndoByRelease, checkers: []Checker{Sharing}, base: smallReadWriteConfig()},
 	{name: "a writer stays exclusive until its demotion is confirmed", bugs: core.BugDemoteLate, checkers: []Checker{Sharing}, base: readWriteConfig()},
@@ -91,9 +91,9 @@ var mutantCases = []mutantCase{
 	{name: "each store assigns a different ticket", bugs: core.BugOwnTickets, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
 	{name: "a waiter yields its votes without starting a new attempt", bugs: core.BugYieldsInPlace, checkers: []Checker{Exclusion, Sharing, Remaining}, base: with(contendedConfig(100_000), enableQueues)},
 	{name: "an unused turn never expires", mutant: TurnsNeverEnd, checkers: []Checker{Starved}, base: dyingWaitersConfig()},
-	{name: "an older waiter cannot displace the head of the queue", mutant: HeadsStay, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
-	{name: "a forced acquisition keeps the other votes", mutant: ForceSpares, checkers: []Checker{Exclusion, Sharing}, base: forceConfig()},
-	{name: "a duplicate server is counted twice", mutant: TwinsUnseen, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Twins, Partition)},
+	{name: "an older waiter cannot displace the head of the queue", mutant: QueueHeadNotReplaced, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
+	{name: "a forced acquisition keeps the other votes", mutant: ForceKeepsVotes, checkers: []Checker{Exclusion, Sharing}, base: forceConfig()},
+	{name: "a duplicate server is counted twice", mutant: TwinsUndetected, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Twins, Partition)},
 	{name: "assumption A8: a store is two servers", checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Split)},
 	{mutant: OwnersRepeat, name: "assumption A10: owner IDs collide", checkers: []Checker{Exclusion, Sharing, Unique}},
 	{name: "assumption A4: clock drift exceeds the allowance", checkers: []Checker{Exclusion}, scenario: "clock-too-fast"},

@@ -144,7 +144,7 @@ func (t *narrator) message(e *Event, name string) string {
 		}
 		return text
 	case Lost:
-		if e.Lease > 0 || !e.Answer {
+		if e.Lease > 0 || !e.Response {
 			return fmt.Sprintf("message lost between %s and %s", name, StoreName(e.Store))
 		}
 	case TimedOut:

@@ -40,12 +40,12 @@ func (n *node) time(at time.Duration) model.Time {
 	return model.Time(epoch + n.clock.now(at)/int64(time.Microsecond))
 }
 
-func (w *World) startNode(i int) {
-	n := &w.nodes[i]
+func (sim *Simulation) startNode(i int) {
+	n := &sim.nodes[i]
 	// Readings are never negative, so the offset ranges from zero to twice the skew.
-	n.clock = machineClock{rate: million, reading: int64(w.upTo(OfClock, 2*w.cfg.Skew))}
-	if w.cfg.Rates {
-		n.clock.rate = w.rate()
+	n.clock = machineClock{rate: million, reading: int64(sim.upTo(OfClock, 2*sim.cfg.Skew))}
+	if sim.cfg.Rates {
+		n.clock.rate = sim.rate()
 	}
 	n.rate = int64(n.clock.rate)
 	n.index, n.lostDataAt = i, -1
@@ -57,9 +57,9 @@ func (n *node) runID() string { return StoreName(n.index) + strconv.Itoa(n.incar
 
 // rate returns a random clock rate. It deviates by at most half the allowance, so that two
 // clocks differ by no more than all of it.
-func (w *World) rate() uint64 {
-	half := uint64(w.cfg.DriftPPM) * 100 / 201
-	r := w.choices.Choose(OfClock, 2*half+1) // 0 is exact
+func (sim *Simulation) rate() uint64 {
+	half := uint64(sim.cfg.DriftPPM) * 100 / 201
+	r := sim.choices.Choose(OfClock, 2*half+1) // 0 is exact
 	if r > half {
 		return million - (r - half)
 	}
@@ -67,72 +67,72 @@ func (w *World) rate() uint64 {
 }
 
 // execute executes a request on a store.
-func (w *World) execute(n *node, m *message) core.Answer {
+func (sim *Simulation) execute(n *node, m *message) core.Response {
 	switch {
 	case n.full > 0:
-		return core.Answer{Outcome: core.Unknown} // the request may or may not have been executed
+		return core.Response{Outcome: core.Unknown} // the request may or may not have been executed
 	case n.deny > 0 && m.req.Verb != core.Release:
-		return core.Answer{Outcome: core.Contended}
+		return core.Response{Outcome: core.Contended}
 	}
-	force := w.beginForce(n, &m.req)
-	a, wakes := w.cfg.Mutant.apply(w, n, m)
+	force := sim.beginForce(n, &m.req)
+	a, wakes := sim.cfg.Mutant.apply(sim, n, m)
 	if force != nil && a.Outcome == core.Granted {
-		force.markEvicted(w, n, &m.req)
+		force.markEvicted(sim, n, &m.req)
 	}
 	d := m.d
 	e := Event{What: Carried, Client: d.c.id, Store: m.store, Lease: d.serial(), Msg: m.number, Key: d.key(), Mode: m.req.Mode,
 		Verb: m.req.Verb, Kind: m.req.Kind, Wait: m.req.Wait, Attempt: m.req.Owner.Attempt, Floor: m.req.Floor, Outcome: a.Outcome, Token: a.Token}
 	if a.Outcome == core.Granted && m.req.Verb <= core.Extend {
-		e.Until = n.clock.when(n.clock.now(w.now) + int64(a.TTL))
-		w.checkLateGrant(d.owner(), m.store, m.sent)
+		e.Until = n.clock.trueTimeOf(n.clock.now(sim.now) + int64(a.TTL))
+		sim.checkLateGrant(d.owner(), m.store, m.sent)
 	}
-	if m.req.Wait.Queued() && w.outlivesTombstone(m.sent) {
+	if m.req.Wait.Queued() && sim.outlivesTombstone(m.sent) {
 		d.owner().orphans = d.owner().orphans.With(m.store) // its entry there expires by itself
 	}
-	w.emit(e)
+	sim.emit(e)
 	if len(wakes) > 0 {
-		n.notifyWatchers(w, d.key(), wakes)
+		n.notifyWatchers(sim, d.key(), wakes)
 	}
 	return a
 }
 
 // restart starts a store's server again.
-func (w *World) restart(f *Fault, i int) {
-	n := &w.nodes[i]
+func (sim *Simulation) restart(f *Fault, i int) {
+	n := &sim.nodes[i]
 	n.incarnation++
 	run := n.runID()
 	switch f.Kind {
 	case Restart:
 		n.store.Restart(n.store, run)
 	case Forget:
-		n.lostDataAt = w.now
+		n.lostDataAt = sim.now
 		n.store.Forget(run)
-		if w.cfg.Spares {
+		if sim.cfg.ReplaceWithUnused {
 			n.store.Record.Standing = model.Unused
 		}
 	case RollBack:
 		if n.snapshot != nil {
-			n.lostDataAt = w.now
+			n.lostDataAt = sim.now
 			n.store.Restart(n.snapshot, run)
 		}
 	}
-	w.cfg.Mutant.restarted(w, f, n)
+	sim.cfg.Mutant.restarted(sim, f, n)
 }
 
-func (w *World) takeSnapshots(fault int) {
-	f := &w.plan.Faults[fault]
-	for i := range w.nodes {
+func (sim *Simulation) takeSnapshots(fault int) {
+	f := &sim.plan.Faults[fault]
+	for i := range sim.nodes {
 		if f.Stores.Has(i) {
-			w.nodes[i].snapshot = w.nodes[i].store.Clone()
+			sim.nodes[i].snapshot = sim.nodes[i].store.Clone()
 		}
 	}
 }
 
 // serverOf returns the server that a client reaches at a store's address.
-func (w *World) serverOf(client, store int) *node {
-	n := &w.nodes[store]
+func (sim *Simulation) serverOf(client, store int) *node {
+	n := &sim.nodes[store]
 	if n.redirects > 0 {
-		n = &w.nodes[n.redirectTo]
+		n = &sim.nodes[n.redirectTo]
 	}
 	if n.other != nil && n.reachOther[client] {
 		return n.other
@@ -142,37 +142,37 @@ func (w *World) serverOf(client, store int) *node {
 
 // redirect starts or ends a fault in which the addresses of several stores lead to the first one's
 // server. Votes on the other servers are unreachable in the meantime.
-func (w *World) redirect(f *Fault, by, store int) {
+func (sim *Simulation) redirect(f *Fault, by, store int) {
 	first := 0
 	for !f.Stores.Has(first) {
 		first++
 	}
 	if store != first {
-		w.nodes[store].redirects += by
-		w.nodes[store].redirectTo = first
+		sim.nodes[store].redirects += by
+		sim.nodes[store].redirectTo = first
 	}
-	for i := range w.nodes {
-		w.nodes[i].lostDataAt = w.now
-		w.nodes[i].dropWatches(w)
+	for i := range sim.nodes {
+		sim.nodes[i].lostDataAt = sim.now
+		sim.nodes[i].dropWatches(sim)
 	}
 }
 
 // split starts or ends a split brain, in which two servers claim to be the same store. The fault's
 // clients reach one, and all other clients reach the other. This violates an assumption.
-func (w *World) split(f *Fault, by, store int) {
-	n := &w.nodes[store]
-	n.dropWatches(w)
-	if n.lostDataAt = w.now; by < 0 {
+func (sim *Simulation) split(f *Fault, by, store int) {
+	n := &sim.nodes[store]
+	n.dropWatches(sim)
+	if n.lostDataAt = sim.now; by < 0 {
 		if n.other != nil {
-			n.other.dropWatches(w)
+			n.other.dropWatches(sim)
 		}
 		n.other = nil
 		return
 	}
 	other := *n
 	other.store = n.store.Clone()
-	n.other, n.reachOther = &other, make([]bool, len(w.clients))
-	w.affected(f, func(c int) { n.reachOther[c] = true })
+	n.other, n.reachOther = &other, make([]bool, len(sim.clients))
+	sim.affected(f, func(c int) { n.reachOther[c] = true })
 }
 
 // serverIdentities is what a client knows of the identity of its stores' servers. A
@@ -208,8 +208,8 @@ func (x *serverIdentities) observe(i int, server string) bool {
 }
 
 // rejectDuplicate invalidates the vote in a response from a duplicate server.
-func (c *Client) rejectDuplicate(store int, verb core.Verb, a *core.Answer) {
-	if a.Server != "" && verb != core.Release && verb != core.Raise && c.servers.observe(store, a.Server) && !c.w.cfg.Mutant.Has(TwinsUnseen) {
+func (c *Client) rejectDuplicate(store int, verb core.Verb, a *core.Response) {
+	if a.Server != "" && verb != core.Release && verb != core.Raise && c.servers.observe(store, a.Server) && !c.sim.cfg.Mutant.Has(TwinsUndetected) {
 		a.Outcome, a.Clean = core.Twin, false
 	}
 }

@@ -51,7 +51,7 @@ func drawFault(t *rapid.T, cfg *Config, kinds []FaultKind) Fault {
 		f.Amount = ms("back", 1000)
 	case ClockStep:
 		f.Amount = -ms("back", 1_200_000)
-		if cfg.Unsteady {
+		if cfg.UnboundedDrift {
 			f.Amount += 10 * time.Minute
 		}
 	case Lossy:
@@ -82,16 +82,16 @@ func noViolations(cfg Config, kinds []FaultKind) func(*rapid.T) {
 func baseConfig() Config {
 	return Config{
 		Stores: 3, Clients: 3, Keys: 1, TTL: time.Second, MaxTTL: 2 * time.Second,
-		Work: Work{Think: 100 * time.Millisecond, Hold: 1500 * time.Millisecond, Shared: 200_000, Brief: 300_000},
+		Work: Work{Think: 100 * time.Millisecond, Hold: 1500 * time.Millisecond, Shared: 200_000, ReleaseImmediately: 300_000},
 		Plan: Plan{Noise: Noise{Base: time.Millisecond, Spread: 100 * time.Millisecond}},
 	}
 }
 
 var properties = map[string]func(*rapid.T){
-	"network": noViolations(baseConfig(), []FaultKind{Partition, PartitionAsk, PartitionReply, Clog, Lossy, Echo, Slow, Hang}),
+	"network": noViolations(baseConfig(), []FaultKind{Partition, PartitionRequest, PartitionReply, Clog, Lossy, Echo, Slow, Hang}),
 	"stores":  noViolations(baseConfig(), []FaultKind{Crash, Restart, Forget, Flush, RollBack, Full, Deny, Hang}),
 	"clients": noViolations(baseConfig(), []FaultKind{Pause, Kill, Clog, Echo, Slow, PartitionReply}),
-	"clocks": noViolations(func() Config { c := baseConfig(); c.Unsteady = true; return c }(),
+	"clocks": noViolations(func() Config { c := baseConfig(); c.UnboundedDrift = true; return c }(),
 		[]FaultKind{ClockStep, ClockFreeze, Pause, Clog, Forget, Restart, RollBack}),
 }
 

@@ -5,15 +5,15 @@ import "time"
 // never is later than every moment of a run.
 const never = time.Duration(1<<63 - 1)
 
-// eventKind is the kind of an event.
-type eventKind uint8
+// queuedEventKind is the kind of an event.
+type queuedEventKind uint8
 
 const (
-	arrive      eventKind = iota // a request at a store
-	reply                        // a response at a client
-	wake                         // a driver's timer
-	call                         // a function of a client's program
-	faultBegins                  // a fault of the plan starts
+	arrive      queuedEventKind = iota // a request at a store
+	reply                              // a response at a client
+	wake                               // a driver's timer
+	call                               // a function of a client's program
+	faultBegins                        // a fault of the plan starts
 	faultEnds
 	snapshot // the data of a store is saved for a later fault
 	sweep    // a store deletes idle keys
@@ -24,7 +24,7 @@ const (
 // event is a scheduled action.
 type event struct {
 	at          time.Duration
-	kind        eventKind
+	kind        queuedEventKind
 	index       int32 // index of a message, fault or store
 	incarnation uint32
 	d           *driver

@@ -6,76 +6,76 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// refill ends the quarantine of a store, as a Locker does.
-type refill struct {
+// recovery ends the quarantine of a store, as a Locker does.
+type recovery struct {
 	driver
-	m     *core.Refill
+	m     *core.Recovery
 	store int
 }
 
-// refill starts a refill of a store, unless one is in progress.
-func (c *Client) refill(store int) {
-	if c.closing || c.refills[store] != nil {
+// startStoreRecovery starts a recovery of a store, unless one is in progress.
+func (c *Client) startStoreRecovery(store int) {
+	if c.closing || c.recoveries[store] != nil {
 		return
 	}
-	w := c.w
-	base, member := w.zoneStart(store), store
+	sim := c.sim
+	base, member := sim.zoneStart(store), store
 	if c.set.Members != nil {
 		if member = slices.Index(c.set.Members, store); member < 0 {
 			return
 		}
 	}
-	cfg := core.RefillConfig{
-		Rule: c.set.Rule, Store: member - base, CallLimit: min(w.cfg.TTL/2, w.cfg.CallLimit*2), Bugs: w.cfg.Bugs,
-		Request: core.Request{MaxTTL: w.maxTTL(c.set), Set: c.set.Print},
-		Unused:  c.set.Members == nil && w.zone == nil,
+	cfg := core.RecoveryConfig{
+		Rule: c.set.Rule, Store: member - base, CallLimit: min(sim.cfg.TTL/2, sim.cfg.CallLimit*2), Bugs: sim.cfg.Bugs,
+		Request: core.Request{MaxTTL: sim.maxTTL(c.set), Set: c.set.Fingerprint},
+		Unused:  c.set.Members == nil && sim.zone == nil,
 	}
-	if w.zone != nil {
-		cfg.Rule = w.zone
+	if sim.zone != nil {
+		cfg.Rule = sim.zone
 	}
-	r := &refill{m: core.NewRefill(cfg), store: store}
-	r.driver = driver{c: c, m: r.m, refill: r, base: base, members: c.set.Members, timer: never}
-	c.refills[store] = r
-	w.refilling++
+	r := &recovery{m: core.NewRecovery(cfg), store: store}
+	r.driver = driver{c: c, m: r.m, recovery: r, base: base, members: c.set.Members, timer: never}
+	c.recoveries[store] = r
+	sim.recovering++
 	r.m.Start(c.Now())
 	r.settle()
 }
 
-// endRefills ends all refills of the client. Other clients can take over.
-func (c *Client) endRefills() {
-	for i, r := range c.refills {
+// endRecoveries ends all recoveries of the client. Other clients can take over.
+func (c *Client) endRecoveries() {
+	for i, r := range c.recoveries {
 		if r != nil {
 			r.dead = true
-			c.w.refilling--
-			c.refills[i] = nil
+			c.sim.recovering--
+			c.recoveries[i] = nil
 		}
 	}
 }
 
-func (r *refill) settled() {
-	if r.m.Stage() != core.RefillDone || r.dead {
+func (r *recovery) settled() {
+	if r.m.Stage() != core.RecoveryDone || r.dead {
 		return
 	}
 	r.dead = true
-	r.c.refills[r.store] = nil
-	r.c.w.refilling--
+	r.c.recoveries[r.store] = nil
+	r.c.sim.recovering--
 	if r.m.Quarantined() {
-		r.c.w.report.Refills++
-		if r.m.Alone() {
-			r.c.w.report.Alone++
-			r.c.w.relaxOrderCheck()
+		r.c.sim.report.Refills++
+		if r.m.WithoutQuorum() {
+			r.c.sim.report.Alone++
+			r.c.sim.relaxOrderCheck()
 		}
-		r.c.w.emit(Event{What: Refills, Client: r.c.id, Store: r.store})
+		r.c.sim.emit(Event{What: Refills, Client: r.c.id, Store: r.store})
 	}
 }
 
 // relaxOrderCheck stops checking the order of tokens, after a store was raised without a
 // quorum of others, if faults have changed the stores' clocks: the order then depends on
 // them.
-func (w *World) relaxOrderCheck() {
-	for _, f := range w.plan.Faults {
+func (sim *Simulation) relaxOrderCheck() {
+	for _, f := range sim.plan.Faults {
 		if f.Kind.disturbsStoreClock() {
-			w.order = false
+			sim.order = false
 		}
 	}
 }
@@ -84,11 +84,11 @@ func (w *World) relaxOrderCheck() {
 // would otherwise stay quarantined.
 func (c *Client) sweep() {
 	now := c.Now()
-	if c.lastSweep != 0 && now.Sub(c.lastSweep) < c.w.cfg.MaxTTL/2 {
+	if c.lastSweep != 0 && now.Sub(c.lastSweep) < c.sim.cfg.MaxTTL/2 {
 		return
 	}
 	c.lastSweep = max(now, 1)
-	for i := range c.w.nodes {
-		c.refill(i)
+	for i := range c.sim.nodes {
+		c.startStoreRecovery(i)
 	}
 }

@@ -11,39 +11,39 @@ import (
 
 // Report is the result of one run or of several.
 type Report struct {
-	Runs       int
-	Seed       uint64 // single run only
-	Hash       uint64 // single run only; identical runs have the same hash
-	Config     Config // single run only, with defaults applied
-	Plan       Plan   // single run only
-	Events     int64
-	Elapsed    time.Duration // simulated
-	Faults     [FaultKinds]int
-	Asked      int
-	Attempts   int
-	Messages   int
-	Acquired   int
-	Failed     [core.FailureAbandoned + 1]int
-	Renewed    int
-	Moves      int // moves of held leases during a membership change
-	Promoted   int // readers that became writers
-	Demoted    int // writers that became readers
-	Stayed     int // changes of mode that failed
-	Missed     int // renewals that reached no quorum
-	Lost       [core.LostClosed + 1]int
-	Released   int
-	Refills    int
-	Alone      int // refills without a quorum of other stores
-	Writes     int
-	Refused    int // writes that the fenced resource rejected
-	Stale      int // stale writes that the unfenced resource accepted
-	Contended  int // attempts that failed because of another holder
-	Taken      Spread
-	Held       Spread
-	Wakes      [core.WakeEnded + 1]int // notifications that reached a lease, by kind
-	LostWakes  int                     // lost notifications
-	Violations []Violation
-	Trace      *Trace // if Config.Trace is set
+	Runs              int
+	Seed              uint64 // single run only
+	Hash              uint64 // single run only; identical runs have the same hash
+	Config            Config // single run only, with defaults applied
+	Plan              Plan   // single run only
+	Events            int64
+	Elapsed           time.Duration // simulated
+	Faults            [FaultKinds]int
+	Asked             int
+	Attempts          int
+	Messages          int
+	Acquired          int
+	Failed            [core.FailureAbandoned + 1]int
+	Renewed           int
+	Moves             int // moves of held leases during a membership change
+	Promoted          int // readers that became writers
+	Demoted           int // writers that became readers
+	ModeChangesFailed int // changes of mode that failed
+	Missed            int // renewals that reached no quorum
+	Lost              [core.LostClosed + 1]int
+	Released          int
+	Refills           int // recoveries: stores that left quarantine
+	Alone             int // recoveries without a quorum of other stores
+	Writes            int
+	Refused           int // writes that the fenced resource rejected
+	Stale             int // stale writes that the unfenced resource accepted
+	Contended         int // attempts that failed because of another holder
+	Taken             Spread
+	Held              Spread
+	Wakes             [core.WakeEnded + 1]int // notifications that reached a lease, by kind
+	LostWakes         int                     // lost notifications
+	Violations        []Violation
+	Trace             *Trace // if Config.Trace is set
 }
 
 // Add adds the counts of another report. Hash, plan, trace and seed stay the same.
@@ -65,7 +65,7 @@ func (r *Report) Add(o *Report) {
 	}
 	for _, p := range [...][2]*int{
 		{&r.Asked, &o.Asked}, {&r.Attempts, &o.Attempts}, {&r.Messages, &o.Messages}, {&r.Acquired, &o.Acquired},
-		{&r.Renewed, &o.Renewed}, {&r.Moves, &o.Moves}, {&r.Promoted, &o.Promoted}, {&r.Demoted, &o.Demoted}, {&r.Stayed, &o.Stayed}, {&r.Missed, &o.Missed}, {&r.Released, &o.Released}, {&r.Refills, &o.Refills},
+		{&r.Renewed, &o.Renewed}, {&r.Moves, &o.Moves}, {&r.Promoted, &o.Promoted}, {&r.Demoted, &o.Demoted}, {&r.ModeChangesFailed, &o.ModeChangesFailed}, {&r.Missed, &o.Missed}, {&r.Released, &o.Released}, {&r.Refills, &o.Refills},
 		{&r.Alone, &o.Alone}, {&r.Writes, &o.Writes}, {&r.Refused, &o.Refused}, {&r.Stale, &o.Stale}, {&r.Contended, &o.Contended}, {&r.LostWakes, &o.LostWakes},
 	} {
 		*p[0] += *p[1]

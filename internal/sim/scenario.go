@@ -83,17 +83,17 @@ func (s *Scenario) Play() *Report {
 	}
 	cfg := s.Config
 	cfg.Program = func(*Client) {} // only the scenario's actions happen
-	w := NewWorld(cfg, choices)
+	sim := NewWorld(cfg, choices)
 	held := make([]*Lease, len(s.Clients))
 	for _, a := range s.Actions {
-		c := w.clients[a.Client]
-		w.push(event{at: a.At, kind: hook, fn: func() { c.After(0, func() { a.do(c, &held[c.id]) }) }})
+		c := sim.clients[a.Client]
+		sim.push(event{at: a.At, kind: hook, fn: func() { c.After(0, func() { a.do(c, &held[c.id]) }) }})
 	}
-	w.run()
-	if w.trace != nil {
-		w.trace.Names = s.Clients
+	sim.run()
+	if sim.trace != nil {
+		sim.trace.Names = s.Clients
 	}
-	return w.report
+	return sim.report
 }
 
 // do executes one action. held is the client's latest lease.
@@ -102,7 +102,7 @@ func (a *Action) do(c *Client, held **Lease) {
 	switch {
 	case a.Verb == "acquires" || a.Verb == "tries":
 		r := a.Request
-		r.Order = c.w.cfg.Order
+		r.Order = c.sim.cfg.Order
 		*held = c.Acquire(r, nil)
 	case a.Verb == "closes":
 		c.Close(nil)

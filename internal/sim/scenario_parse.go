@@ -233,8 +233,8 @@ var settings = map[string]func(s *Scenario, w []string) error{
 	"drift":    parseDrift,
 	"watches":  func(s *Scenario, w []string) error { s.Config.Watches = true; return noArgs(w) },
 	"queues":   func(s *Scenario, w []string) error { s.Config.Watches, s.Config.Queues = true, true; return noArgs(w) },
-	"unsteady": func(s *Scenario, w []string) error { s.Config.Unsteady = true; return noArgs(w) },
-	"spares":   func(s *Scenario, w []string) error { s.Config.Spares = true; return noArgs(w) },
+	"unsteady": func(s *Scenario, w []string) error { s.Config.UnboundedDrift = true; return noArgs(w) },
+	"spares":   func(s *Scenario, w []string) error { s.Config.ReplaceWithUnused = true; return noArgs(w) },
 	"settles":  func(s *Scenario, w []string) error { s.Config.Open = false; return noArgs(w) },
 	"mistake":  parseBug,
 	"show":     func(s *Scenario, w []string) error { s.Show = append(s.Show, w...); return nil },
@@ -360,7 +360,7 @@ var bugNames = []struct {
 }{
 	{"no write-back", core.BugNoWriteBack},
 	{"refused write-back counts", core.BugWriteBackUnowned},
-	{"answers not compared", core.BugAnswerNotCompared},
+	{"answers not compared", core.BugResponseNotCompared},
 	{"one owner", core.BugOneOwner},
 	{"unknown is no", core.BugUnknownIsNo},
 	{"caller's context", core.BugCallersContext},
@@ -368,7 +368,7 @@ var bugNames = []struct {
 	{"no drift allowance", core.BugNoDrift},
 	{"early read of steps", core.BugEarlyStepRead},
 	{"used elsewhere", core.BugUsedElsewhere},
-	{"void answers count", core.BugVoidCounts},
+	{"void answers count", core.BugStaleResponseCounts},
 	{"late grant kept", core.BugLateGrantKept},
 	{"lost lease revives", core.BugReviveLost},
 }

@@ -120,7 +120,7 @@ func TestReplacingTheOnlyStoreWithAnUnusedServerBreaksExclusion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Config.Spares = unused
+		s.Config.ReplaceWithUnused = unused
 		if found := s.Play().Violations; len(found) > 0 != unused {
 			t.Errorf("unused replacement = %v: violations %v", unused, found)
 		}

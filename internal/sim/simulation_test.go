@@ -82,7 +82,7 @@ func TestTracingAndReplayReproduceTheRun(t *testing.T) {
 		rec := &Recorder{From: Seeded(seed)}
 		cfg := Random(Config{}, Seeded(seed))
 		recorded := Run(cfg, rec)
-		if replayed := Run(cfg, Listed(rec.List)); replayed.Hash != recorded.Hash || recorded.Hash != plain.Hash {
+		if replayed := Run(cfg, Replayed(rec.List)); replayed.Hash != recorded.Hash || recorded.Hash != plain.Hash {
 			t.Errorf("seed %d: recorded hash %x, replayed hash %x", seed, recorded.Hash, replayed.Hash)
 		}
 	}
@@ -103,7 +103,7 @@ func TestSeedsDiffer(t *testing.T) {
 // runWithLosses runs a seed in which any number of stores restart or lose data, repeatedly.
 func runWithLosses(seed uint64, m Mutant) *Report {
 	cfg := Random(Config{TTL: time.Second, MaxTTL: time.Second, Duration: 40 * time.Second, Skew: 200 * time.Millisecond, Mutant: m}, Seeded(seed))
-	cfg.Only, cfg.Unsteady = []FaultKind{Forget, Forget, Flush, Restart, RollBack, Partition}, false
+	cfg.OnlyFaults, cfg.UnboundedDrift = []FaultKind{Forget, Forget, Flush, Restart, RollBack, Partition}, false
 	return Run(cfg, Seeded(seed))
 }
 
@@ -143,8 +143,8 @@ func TestCoarseHighWaterMarkRaiseViolatesTokenOrder(t *testing.T) {
 func TestTokensIncreaseWithOlderClientsAndJumpingClocks(t *testing.T) {
 	first, recoveries := firstSeed(t), 0
 	for seed := first; seed < first+soak.Pick[uint64](30, 2000); seed++ {
-		cfg := Random(Config{Unsteady: true, Mutant: SomeWholeSteps}, Seeded(seed))
-		cfg.Only = []FaultKind{Forget, Restart, RollBack, ClockStep, Partition}
+		cfg := Random(Config{UnboundedDrift: true, Mutant: SomeWholeSteps}, Seeded(seed))
+		cfg.OnlyFaults = []FaultKind{Forget, Restart, RollBack, ClockStep, Partition}
 		r := Run(cfg, Seeded(seed))
 		if recoveries += r.Refills; len(r.Violations) > 0 {
 			t.Errorf("QUORUM_SIM_SEED=%d: %v", seed, r.Violations[0])

@@ -40,7 +40,7 @@ func Random(base Config, c Choices) Config {
 		base.Work = Work{
 			Think: time.Duration(1+pick(1000)) * time.Millisecond, Hold: base.TTL * time.Duration(1+pick(12)) / 4,
 			Shared: probability(70), Try: probability(40), Leak: probability(15), Cancel: probability(30), Extend: probability(30), Close: probability(8),
-			Mixed: pick(3) == 2, AnyWay: probability(50), Brief: probability(50), Ignores: probability(50),
+			MixedTTLs: pick(3) == 2, AnyWay: probability(50), ReleaseImmediately: probability(50), IgnoreLoss: probability(50),
 			Promote: probability(60), Demote: probability(40),
 		}
 	}
@@ -50,7 +50,7 @@ func Random(base Config, c Choices) Config {
 	if base.Skew == 0 {
 		base.Skew = time.Duration(pick(500)) * time.Millisecond
 	}
-	base.Unsteady = base.Unsteady || pick(6) == 5
+	base.UnboundedDrift = base.UnboundedDrift || pick(6) == 5
 	base.Swarm, base.Rates = true, true
 	return base
 }
@@ -70,8 +70,8 @@ func generatePlan(cfg *Config, c Choices) Plan {
 			kinds = append(kinds, k)
 		}
 	}
-	if len(cfg.Only) > 0 {
-		kinds, intensity = cfg.Only, 3
+	if len(cfg.OnlyFaults) > 0 {
+		kinds, intensity = cfg.OnlyFaults, 3
 	}
 	if len(kinds) == 0 {
 		return p
@@ -122,7 +122,7 @@ func (d *planGenerator) allowed(k FaultKind) bool {
 	case Drop, Evict, ClockLeap, Split, Isolate: // Isolate is covered by partitions
 		return false
 	case Doze, ClockRate, Drift:
-		return d.cfg.Unsteady
+		return d.cfg.UnboundedDrift
 	case Twins:
 		// Moving an address to another member's server hides the votes on the original server,
 		// which violates assumption A8. Counting each server once compensates for that only if
@@ -143,7 +143,7 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 			}
 		}
 	}
-	if k.affectsClients() || k == Partition || k == PartitionAsk || k == PartitionReply || k == Clog || k == Lossy || k == Echo {
+	if k.affectsClients() || k == Partition || k == PartitionRequest || k == PartitionReply || k == Clog || k == Lossy || k == Echo {
 		if d.pick(2) == 1 || k.affectsClients() {
 			f.Clients = []int{d.pick(cfg.Clients)}
 		}
@@ -158,7 +158,7 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 	case ClockStep:
 		// A clock that jumps ahead expires votes too early, which violates an assumption.
 		f.Amount = -d.duration(30 * time.Minute)
-		if cfg.Unsteady {
+		if cfg.UnboundedDrift {
 			f.Amount = d.duration(60*time.Minute) - 30*time.Minute
 		}
 		f.For = 0
@@ -184,8 +184,8 @@ func (k FaultKind) disturbsStoreClock() bool {
 // quorumKeepsData reports whether a quorum of stores still has its data if f is added to the
 // faults in before.
 func (d *planGenerator) quorumKeepsData(before []Fault, f Fault) bool {
-	const refillRetryInterval = 3 * time.Second // a refill tries again at least this often
-	span := f.For + 2*d.cfg.MaxTTL + refillRetryInterval
+	const recoveryRetryInterval = 3 * time.Second // a recovery tries again at least this often
+	span := f.For + 2*d.cfg.MaxTTL + recoveryRetryInterval
 	out := f.Stores
 	for _, o := range before {
 		if o.Kind >= Restart && o.Kind <= RollBack && o.At < f.At+span && f.At < o.At+span {

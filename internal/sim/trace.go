@@ -7,59 +7,59 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// What is the kind of an [Event].
-type What uint8
+// EventKind is the kind of an [Event].
+type EventKind uint8
 
 // The events. Comments name the fields that each one sets. At is always set; fields that
 // do not apply are -1 or zero.
 const (
-	Sent       What = iota // a request leaves: Client, Lease, Store, Msg, Verb, Kind, Wait, Attempt, Floor
-	Lost                   // a request, or with Answer its response, is lost: Client, Store, Msg
-	Carried                // a request was executed: Store, Client, Lease, Msg, Verb, Kind, Wait, Attempt, Outcome, Token, Until
-	Answered               // a response arrives: Client, Lease, Store, Msg, Verb, Outcome, Token
-	TimedOut               // a call timed out: Client, Lease, Store, Msg, Verb
-	Asks                   // an acquisition begins: Client, Lease, Key, Mode
-	Retries                // an attempt failed, and another will follow: Client, Lease, Failure
-	Fails                  // an acquisition failed: Client, Lease, Failure
-	Acquires               // the lock is held from now on: Client, Lease, Key, Mode, Token, Until
-	Renews                 // Client, Lease, Until
-	Misses                 // a renewal reached too few stores: Client, Lease
-	Loses                  // the client learns that the lease is lost: Client, Lease, Reason
-	GivesBack              // the client releases the lock: Client, Lease
-	IsFree                 // every store has responded to the release or failed once: Client, Lease
-	Writes                 // a write is sent: Client, Lease, Token, Msg
-	WriteDone              // a resource accepted the write: Client, Lease, Token, Msg; Fenced says which resource
-	WriteFails             // the fenced resource rejected the write: Client, Lease, Token, Msg
-	FaultOn                // Fault
-	FaultOff               // Fault
-	Refills                // a store leaves quarantine: Client, Store
-	Closes                 // a locker is closed: Client
-	Calms                  // the second phase begins
-	Breaks                 // a checker found a violation: Violation is its index
-	Reckons                // a change in the rate of a client's clock moved the end of its lease: Client, Lease, Key, Token, Until
-	Promotes               // a reader became a writer: Client, Lease, Key, Mode, Token, Until
-	Demotes                // a writer became a reader: Client, Lease, Key, Mode, Token, Until
-	Stays                  // a change of mode failed: Client, Lease, Failure
-	Hears                  // a notification reached a lease: Client, Lease, Store, Key, Wake, Token
+	Sent       EventKind = iota // a request leaves: Client, Lease, Store, Msg, Verb, Kind, Wait, Attempt, Floor
+	Lost                        // a request, or with Response its response, is lost: Client, Store, Msg
+	Carried                     // a request was executed: Store, Client, Lease, Msg, Verb, Kind, Wait, Attempt, Outcome, Token, Until
+	Answered                    // a response arrives: Client, Lease, Store, Msg, Verb, Outcome, Token
+	TimedOut                    // a call timed out: Client, Lease, Store, Msg, Verb
+	Asks                        // an acquisition begins: Client, Lease, Key, Mode
+	Retries                     // an attempt failed, and another will follow: Client, Lease, Failure
+	Fails                       // an acquisition failed: Client, Lease, Failure
+	Acquires                    // the lock is held from now on: Client, Lease, Key, Mode, Token, Until
+	Renews                      // Client, Lease, Until
+	Misses                      // a renewal reached too few stores: Client, Lease
+	Loses                       // the client learns that the lease is lost: Client, Lease, Reason
+	GivesBack                   // the client releases the lock: Client, Lease
+	IsFree                      // every store has responded to the release or failed once: Client, Lease
+	Writes                      // a write is sent: Client, Lease, Token, Msg
+	WriteDone                   // a resource accepted the write: Client, Lease, Token, Msg; Fenced says which resource
+	WriteFails                  // the fenced resource rejected the write: Client, Lease, Token, Msg
+	FaultOn                     // Fault
+	FaultOff                    // Fault
+	Refills                     // a store leaves quarantine: Client, Store
+	Closes                      // a locker is closed: Client
+	Calms                       // the second phase begins
+	Breaks                      // a checker found a violation: Violation is its index
+	Reckons                     // a change in the rate of a client's clock moved the end of its lease: Client, Lease, Key, Token, Until
+	Promotes                    // a reader became a writer: Client, Lease, Key, Mode, Token, Until
+	Demotes                     // a writer became a reader: Client, Lease, Key, Mode, Token, Until
+	Stays                       // a change of mode failed: Client, Lease, Failure
+	Hears                       // a notification reached a lease: Client, Lease, Store, Key, Wake, Token
 )
 
-var whatNames = [...]string{
+var eventKindNames = [...]string{
 	"sent", "lost", "executed", "responded", "timed out", "requests", "retries", "fails", "acquires", "renews", "misses",
 	"loses", "releases", "released", "writes", "write accepted", "write rejected", "fault begins", "fault ends", "refills",
 	"closes", "faults end", "violation", "expiry changes", "promotes", "demotes", "mode unchanged", "notified",
 }
 
-func (w What) String() string { return whatNames[w] }
+func (w EventKind) String() string { return eventKindNames[w] }
 
 // Event is an entry in a trace. All events for one message have the same Msg: it is sent, then
 // executed or lost, and its response arrives, is lost or times out. A duplicated request is
 // executed twice.
 type Event struct {
 	At        time.Duration // true time since the start
-	What      What
+	What      EventKind     // the kind of event
 	Client    int
 	Store     int
-	Lease     int // number of the acquisition, counted from 1; 0 for a refill
+	Lease     int // number of the acquisition, counted from 1; 0 for a recovery
 	Msg       uint64
 	Key       int
 	Mode      core.Mode
@@ -74,7 +74,7 @@ type Event struct {
 	Reason    core.Reason
 	Wake      core.WakeKind
 	Wait      core.WaitKind // for Sent and Carried: how the request waits
-	Answer    bool          // for Lost: the response was lost rather than the request
+	Response  bool          // for Lost: the response was lost rather than the request
 	Late      bool          // for Answered: the call had already ended
 	Fenced    bool
 	Fault     int
@@ -91,8 +91,8 @@ type Trace struct {
 	Events []Event
 }
 
-// Who returns the name of a client.
-func (t *Trace) Who(client int) string {
+// ClientName returns the name of a client.
+func (t *Trace) ClientName(client int) string {
 	if client >= 0 && client < len(t.Names) {
 		return t.Names[client]
 	}
@@ -116,9 +116,9 @@ func (t *Trace) Key(key int) string {
 }
 
 // emit adds an event to the hash of the run, and to its trace if there is one.
-func (w *World) emit(e Event) {
-	e.At = w.now
-	h := w.hash
+func (sim *Simulation) emit(e Event) {
+	e.At = sim.now
+	h := sim.hash
 	for _, x := range [...]uint64{
 		uint64(e.At), uint64(e.What) | uint64(e.Outcome)<<8 | uint64(e.Verb)<<16 | uint64(e.Kind)<<24 | uint64(uint32(e.Client))<<32,
 		uint64(e.Token), uint64(uint32(e.Store)) | uint64(uint32(e.Lease))<<32, e.Msg, uint64(e.Until),
@@ -126,11 +126,11 @@ func (w *World) emit(e Event) {
 		h = (h ^ x) * 0x9e3779b97f4a7c15
 		h ^= h >> 29
 	}
-	w.hash = h
-	if w.watch != nil {
-		w.watch(e)
+	sim.hash = h
+	if sim.watch != nil {
+		sim.watch(e)
 	}
-	if w.trace != nil {
-		w.trace.Events = append(w.trace.Events, e)
+	if sim.trace != nil {
+		sim.trace.Events = append(sim.trace.Events, e)
 	}
 }

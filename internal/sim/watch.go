@@ -32,8 +32,8 @@ const watchRetryDelay = 100 * time.Millisecond
 
 // subscribe subscribes a lease to the notifications about its key.
 func (l *Lease) subscribe() {
-	w := l.c.w
-	if !w.cfg.Watches || l.watcher != nil || l.dead {
+	sim := l.c.sim
+	if !sim.cfg.Watches || l.watcher != nil || l.dead {
 		return
 	}
 	for _, e := range l.c.watchers {
@@ -47,10 +47,10 @@ func (l *Lease) subscribe() {
 	e := &watcher{c: l.c, key: l.key, listeners: []*Lease{l}, incarnation: l.c.incarnation}
 	l.watcher = e
 	l.c.watchers = append(l.c.watchers, e)
-	for i := range w.cfg.Stores {
+	for i := range sim.cfg.Stores {
 		member := i
-		if w.zone != nil {
-			member = i / w.zone.N()
+		if sim.zone != nil {
+			member = i / sim.zone.N()
 		} else if l.set.Members != nil {
 			if member = slices.Index(l.set.Members, i); member < 0 {
 				continue
@@ -118,14 +118,14 @@ func (s *watch) detach() {
 
 // begin requests the watch from the store, and repeats that until it is established.
 func (s *watch) begin() {
-	w, c := s.watcher.c.w, s.watcher.c
-	w.push(event{at: w.now + w.latency(), kind: hook, fn: func() {
-		n := w.serverOf(c.id, s.store)
-		p := w.pair(c.id, s.store)
+	sim, c := s.watcher.c.sim, s.watcher.c
+	sim.push(event{at: sim.now + sim.latency(), kind: hook, fn: func() {
+		n := sim.serverOf(c.id, s.store)
+		p := sim.pair(c.id, s.store)
 		switch {
 		case s.watcher.closed:
-		case n.down || n.hungUntil > w.now || n.full > 0 || w.blocked[requestPath][p] > 0 || w.chance(OfNetwork, w.noise.Loss+w.lossy[p]):
-			w.push(event{at: w.now + watchRetryDelay, kind: call, c: c, incarnation: s.watcher.incarnation, fn: s.begin})
+		case n.down || n.hungUntil > sim.now || n.full > 0 || sim.blocked[requestPath][p] > 0 || sim.chance(OfNetwork, sim.noise.Loss+sim.lossy[p]):
+			sim.push(event{at: sim.now + watchRetryDelay, kind: call, c: c, incarnation: s.watcher.incarnation, fn: s.begin})
 		default:
 			s.node = n
 			n.watches = append(n.watches, s)
@@ -135,11 +135,11 @@ func (s *watch) begin() {
 }
 
 // dropWatches ends all watches of a server that stops. Clients notice it some time later.
-func (n *node) dropWatches(w *World) {
+func (n *node) dropWatches(sim *Simulation) {
 	for _, s := range n.watches {
 		s.node = nil
-		at := w.now + w.latency() + w.upTo(OfNetwork, time.Second)
-		w.push(event{at: at, kind: call, c: s.watcher.c, incarnation: s.watcher.incarnation, fn: func() {
+		at := sim.now + sim.latency() + sim.upTo(OfNetwork, time.Second)
+		sim.push(event{at: at, kind: call, c: s.watcher.c, incarnation: s.watcher.incarnation, fn: func() {
 			if !s.watcher.closed {
 				s.deliver(core.Wake{Kind: core.WakeEnded})
 				s.begin()
@@ -150,7 +150,7 @@ func (n *node) dropWatches(w *World) {
 }
 
 // notifyWatchers sends notifications to all watchers of the key.
-func (n *node) notifyWatchers(w *World, key int, wakes []core.Wake) {
+func (n *node) notifyWatchers(sim *Simulation, key int, wakes []core.Wake) {
 	for _, s := range n.watches {
 		if s.watcher.key != key {
 			continue
@@ -164,20 +164,20 @@ func (n *node) notifyWatchers(w *World, key int, wakes []core.Wake) {
 // post sends one notification to a client. Like a message it may be lost, delayed or
 // delivered twice.
 func (s *watch) post(n *node, k core.Wake) {
-	w, c := s.watcher.c.w, s.watcher.c
-	p := w.pair(c.id, s.store)
+	sim, c := s.watcher.c.sim, s.watcher.c
+	p := sim.pair(c.id, s.store)
 	for i := range 2 {
-		if i == 1 && !w.chance(OfNetwork, w.noise.Double+w.lossy[p]) {
+		if i == 1 && !sim.chance(OfNetwork, sim.noise.Double+sim.lossy[p]) {
 			break
 		}
-		if w.chance(OfNetwork, w.noise.Loss+w.lossy[p]) {
-			w.report.LostWakes++
+		if sim.chance(OfNetwork, sim.noise.Loss+sim.lossy[p]) {
+			sim.report.LostWakes++
 			continue
 		}
-		at := max(w.now, w.clogged[p]) + w.latency() + n.slow
-		w.push(event{at: at, kind: call, c: c, incarnation: s.watcher.incarnation, fn: func() {
-			if w.blocked[responsePath][p] > 0 {
-				w.report.LostWakes++
+		at := max(sim.now, sim.clogged[p]) + sim.latency() + n.slow
+		sim.push(event{at: at, kind: call, c: c, incarnation: s.watcher.incarnation, fn: func() {
+			if sim.blocked[responsePath][p] > 0 {
+				sim.report.LostWakes++
 				return
 			}
 			s.deliver(k)
@@ -187,7 +187,7 @@ func (s *watch) post(n *node, k core.Wake) {
 
 // deliver passes a notification to the leases that it concerns.
 func (s *watch) deliver(k core.Wake) {
-	e, w := s.watcher, s.watcher.c.w
+	e, sim := s.watcher, s.watcher.c.sim
 	switch k.Kind {
 	case core.WakeStarted:
 		e.established = e.established.With(s.member)
@@ -199,8 +199,8 @@ func (s *watch) deliver(k core.Wake) {
 		if l.dead || l.watcher != e || toOne && k.Owner.ID != l.id {
 			continue
 		}
-		w.report.Wakes[k.Kind]++
-		w.emit(Event{What: Hears, Client: e.c.id, Store: s.store, Lease: l.serial, Key: l.key, Wake: k.Kind, Token: k.Counter})
+		sim.report.Wakes[k.Kind]++
+		sim.emit(Event{What: Hears, Client: e.c.id, Store: s.store, Lease: l.serial, Key: l.key, Wake: k.Kind, Token: k.Counter})
 		l.m.Notify(e.c.Now(), s.member, k)
 		l.settle()
 	}

@@ -43,7 +43,7 @@ func enableQueues(c *Config) { c.Watches, c.Queues = true, true }
 func queueConfig(order core.Order) Config {
 	c := Config{
 		Stores: 3, Clients: 6, Keys: 1, TTL: 10 * time.Second, MaxTTL: 10 * time.Second, Duration: 10 * time.Second,
-		Watches: true, Queues: true, Order: order, KeepOrder: true, Longest: 2 * time.Second,
+		Watches: true, Queues: true, Order: order, KeepOrder: true, MaxAcquireTime: 2 * time.Second,
 		Work: Work{Think: time.Millisecond, Hold: 20 * time.Millisecond, Wait: 8 * time.Second},
 	}
 	c.Plan.Noise = Noise{Base: time.Millisecond, Spread: 20 * time.Millisecond}
@@ -53,7 +53,7 @@ func queueConfig(order core.Order) Config {
 // dyingWaitersConfig is like queueConfig, but waiters are killed repeatedly.
 func dyingWaitersConfig() Config {
 	c := queueConfig(core.InOrder)
-	c.TTL, c.MaxTTL, c.Only, c.Longest = time.Second, time.Second, []FaultKind{Kill}, 4*time.Second
+	c.TTL, c.MaxTTL, c.OnlyFaults, c.MaxAcquireTime = time.Second, time.Second, []FaultKind{Kill}, 4*time.Second
 	return c
 }
 
@@ -112,14 +112,14 @@ func TestWaitersAreServedInArrivalOrder(t *testing.T) {
 				last := time.Duration(-1)
 				cfg.Program = func(cl *Client) {
 					cl.joinQueue(c.modes, func(name string) {
-						if now := cl.w.now; last >= 0 && now-last < 200*time.Millisecond {
+						if now := cl.sim.now; last >= 0 && now-last < 200*time.Millisecond {
 							both := []string{got[len(got)-1], name}
 							slices.Sort(both)
 							got[len(got)-1] = strings.Join(both, "")
 						} else {
 							got = append(got, name)
 						}
-						last = cl.w.now
+						last = cl.sim.now
 					})
 				}
 				if r := Run(cfg, Seeded(seed)); len(r.Violations) > 0 {
@@ -136,7 +136,7 @@ func TestWaitersAreServedInArrivalOrder(t *testing.T) {
 // joinQueue starts the clients 100 ms apart, and each holds the lock for 500 ms. The first holds it
 // longer, so that all others must wait.
 func (c *Client) joinQueue(modes string, in func(name string)) {
-	hold, r := 5*time.Second, Request{Wait: -1, Order: c.w.cfg.Order}
+	hold, r := 5*time.Second, Request{Wait: -1, Order: c.sim.cfg.Order}
 	if i := c.id - 1; i >= 0 {
 		hold = 500 * time.Millisecond
 		if modes[i] == 'r' {

@@ -8,11 +8,11 @@ import (
 
 // workload is the default program of a client.
 func (c *Client) workload() {
-	wk := &c.w.cfg.Work
-	c.After(time.Millisecond+c.w.upTo(OfWork, wk.Think), func() {
+	wk := &c.sim.cfg.Work
+	c.After(time.Millisecond+c.sim.upTo(OfWork, wk.Think), func() {
 		switch {
 		case c.stopping:
-		case c.w.chance(OfWork, wk.Close):
+		case c.sim.chance(OfWork, wk.Close):
 			c.Close(func() {
 				if !c.stopping {
 					c.Open()
@@ -34,43 +34,43 @@ type job struct {
 }
 
 func (c *Client) lockOne() {
-	w := c.w
-	wk := &w.cfg.Work
+	sim := c.sim
+	wk := &sim.cfg.Work
 	j := &job{c: c}
-	r := Request{Key: int(c.Choose(uint64(w.cfg.Keys))), Order: w.cfg.Order, Wait: wk.Wait/8 + w.upTo(OfWork, wk.Wait)}
-	if w.chance(OfWork, wk.Shared) {
+	r := Request{Key: int(c.Choose(uint64(sim.cfg.Keys))), Order: sim.cfg.Order, Wait: wk.Wait/8 + sim.upTo(OfWork, wk.Wait)}
+	if sim.chance(OfWork, wk.Shared) {
 		r.Mode = core.Shared
 	}
-	r.Force = r.Mode == core.Exclusive && w.chance(OfWork, wk.Force)
-	if w.chance(OfWork, wk.Try) {
+	r.Force = r.Mode == core.Exclusive && sim.chance(OfWork, wk.Force)
+	if sim.chance(OfWork, wk.Try) {
 		r.Wait = 0
 	}
-	if wk.Mixed {
-		r.TTL = w.cfg.TTL / 4 << c.Choose(3)
+	if wk.MixedTTLs {
+		r.TTL = sim.cfg.TTL / 4 << c.Choose(3)
 	}
-	if w.chance(OfWork, wk.AnyWay) {
+	if sim.chance(OfWork, wk.AnyWay) {
 		r.Order = core.Order(c.Choose(4))
 	}
-	if w.chance(OfWork, wk.Leak) {
+	if sim.chance(OfWork, wk.Leak) {
 		j.leaks, r.NoRenew = true, true
 	}
 	l := c.Acquire(r, j.onNotice)
-	if l != nil && w.chance(OfWork, wk.Cancel) {
-		c.After(w.upTo(OfWork, wk.Wait/4), func() { l.Cancel() })
+	if l != nil && sim.chance(OfWork, wk.Cancel) {
+		c.After(sim.upTo(OfWork, wk.Wait/4), func() { l.Cancel() })
 	}
 }
 
 // change changes the mode of some leases while they are held, and sometimes twice.
 func (j *job) change(l *Lease, hold time.Duration) {
-	w := j.c.w
-	wk := &w.cfg.Work
+	sim := j.c.sim
+	wk := &sim.cfg.Work
 	switch {
-	case l.mode == core.Shared && w.chance(OfWork, wk.Promote):
+	case l.mode == core.Shared && sim.chance(OfWork, wk.Promote):
 		j.c.After(hold/3, func() { l.Promote(2) })
-		if w.chance(OfWork, wk.Demote) {
+		if sim.chance(OfWork, wk.Demote) {
 			j.c.After(hold/2, func() { l.Demote(3) })
 		}
-	case l.mode == core.Exclusive && w.chance(OfWork, wk.Demote):
+	case l.mode == core.Exclusive && sim.chance(OfWork, wk.Demote):
 		j.c.After(hold/2, func() { l.Demote(3) })
 	}
 }
@@ -86,20 +86,20 @@ func (j *job) next() {
 }
 
 func (j *job) onNotice(l *Lease, n core.Notice) {
-	w := j.c.w
-	wk := &w.cfg.Work
+	sim := j.c.sim
+	wk := &sim.cfg.Work
 	switch n.Kind {
 	case core.NoticeAcquired:
 		if j.c.stopping {
 			l.Release()
 			return
 		}
-		hold := w.upTo(OfWork, wk.Hold)
-		if w.chance(OfWork, wk.Brief) {
+		hold := sim.upTo(OfWork, wk.Hold)
+		if sim.chance(OfWork, wk.ReleaseImmediately) {
 			hold = 0
 		}
-		if w.chance(OfWork, wk.Extend) {
-			j.c.After(hold/2, func() { l.Extend(1, l.ttl+(w.cfg.MaxTTL-l.ttl)/2) })
+		if sim.chance(OfWork, wk.Extend) {
+			j.c.After(hold/2, func() { l.Extend(1, l.ttl+(sim.cfg.MaxTTL-l.ttl)/2) })
 		}
 		j.change(l, hold)
 		if l.mode == core.Exclusive {
@@ -127,13 +127,13 @@ func (j *job) onNotice(l *Lease, n core.Notice) {
 
 // write writes repeatedly while the lock is held, and longer if the program is careless.
 func (j *job) write(l *Lease) {
-	w := j.c.w
+	sim := j.c.sim
 	j.writes++
-	careless := w.chance(OfWork, w.cfg.Work.Ignores)
+	careless := sim.chance(OfWork, sim.cfg.Work.IgnoreLoss)
 	if l.mode == core.Shared || j.writes > 20 || j.done && !careless || !l.Write(careless) {
 		return
 	}
-	j.c.After(w.cfg.Work.Write/2+w.upTo(OfWork, w.cfg.Work.Write), func() { j.write(l) })
+	j.c.After(sim.cfg.Work.Write/2+sim.upTo(OfWork, sim.cfg.Work.Write), func() { j.write(l) })
 }
 
 // Write writes to a fenced and an unfenced resource, and reports whether it did so. Unless
@@ -143,38 +143,38 @@ func (l *Lease) Write(careless bool) bool {
 	if l.dead || !careless && l.Remaining() == 0 {
 		return false
 	}
-	w := l.c.w
-	w.report.Writes++
-	w.sent++
-	number, as := w.sent, l.tenure
+	sim := l.c.sim
+	sim.report.Writes++
+	sim.sent++
+	number, as := sim.sent, l.exclusive
 	l.c.After(0, func() { // the process may be paused here
-		w.emit(Event{What: Writes, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key, Token: as.token, Msg: number})
-		w.push(event{at: w.now + w.latency(), kind: hook, fn: func() { w.write(l, as, number) }})
+		sim.emit(Event{What: Writes, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key, Token: as.token, Msg: number})
+		sim.push(event{at: sim.now + sim.latency(), kind: hook, fn: func() { sim.write(l, as, number) }})
 	})
 	return true
 }
 
 // write handles a write that arrives at the resources.
-func (w *World) write(l *Lease, as tenure, number uint64) {
-	k := w.keys[l.key]
+func (sim *Simulation) write(l *Lease, as exclusivePeriod, number uint64) {
+	k := sim.keys[l.key]
 	e := Event{What: WriteDone, Client: l.c.id, Store: -1, Lease: l.serial, Key: l.key, Token: as.token, Msg: number}
 	if as.acquired < k.unfencedBegan {
-		w.report.Stale++
+		sim.report.Stale++
 	}
 	k.unfencedBegan = max(k.unfencedBegan, as.began)
-	w.emit(e)
+	sim.emit(e)
 	e.Fenced = true
-	if as.token < k.fence && !w.cfg.Mutant.Has(FenceLooksAway) {
-		w.report.Refused++
+	if as.token < k.fence && !sim.cfg.Mutant.Has(FenceIgnoresTokens) {
+		sim.report.Refused++
 		e.What = WriteFails
-		w.emit(e)
+		sim.emit(e)
 		return
 	}
-	if as.acquired < k.fencedBegan && w.order {
-		w.violate(Fence, l.key, "the write of lease %d (token %s) was accepted after a write of a later holder", l.serial, Token(as.token))
+	if as.acquired < k.fencedBegan && sim.order {
+		sim.violate(Fence, l.key, "the write of lease %d (token %s) was accepted after a write of a later holder", l.serial, Token(as.token))
 	}
 	k.fence, k.fencedBegan = max(k.fence, as.token), max(k.fencedBegan, as.began)
-	w.emit(e)
+	sim.emit(e)
 }
 
 // beginRecovery starts the second phase of a client: it cancels and releases everything, and
@@ -182,7 +182,7 @@ func (w *World) write(l *Lease, as tenure, number uint64) {
 func (c *Client) beginRecovery() {
 	c.stopping = true
 	if c.id < maxProbes {
-		c.w.probes++
+		c.sim.probes++
 	}
 	if c.down {
 		return // the client starts probing when it restarts
@@ -212,7 +212,7 @@ func (c *Client) probe() {
 	left := 2
 	var ask func()
 	ask = func() {
-		c.Acquire(Request{Key: c.id % c.w.cfg.Keys, Wait: -1, Order: c.w.cfg.Order}, func(l *Lease, n core.Notice) {
+		c.Acquire(Request{Key: c.id % c.sim.cfg.Keys, Wait: -1, Order: c.sim.cfg.Order}, func(l *Lease, n core.Notice) {
 			switch n.Kind {
 			case core.NoticeAcquired:
 				c.After(50*time.Millisecond, l.Release)
@@ -224,28 +224,28 @@ func (c *Client) probe() {
 					return
 				}
 				if left--; left > 0 {
-					c.After(c.w.cfg.MaxTTL/2+time.Second, ask)
+					c.After(c.sim.cfg.MaxTTL/2+time.Second, ask)
 					return
 				}
-				c.closeAfterRefills()
+				c.closeAfterRecoveries()
 			}
 		})
 	}
 	ask()
 }
 
-// closeAfterRefills closes the Locker when all its refills are done.
-func (c *Client) closeAfterRefills() {
-	if now := c.w.set(); c.set != now && c.follower == nil {
+// closeAfterRecoveries closes the Locker when all its recoveries are done.
+func (c *Client) closeAfterRecoveries() {
+	if now := c.sim.set(); c.set != now && c.follower == nil {
 		c.use(now)
 		c.sweep()
 	}
-	for _, r := range c.refills {
+	for _, r := range c.recoveries {
 		if r != nil {
-			c.After(100*time.Millisecond, c.closeAfterRefills)
+			c.After(100*time.Millisecond, c.closeAfterRecoveries)
 			return
 		}
 	}
-	c.w.probes--
+	c.sim.probes--
 	c.Close(nil)
 }

@@ -43,7 +43,7 @@ func arrows(t *sim.Trace) []arrow {
 		}
 		a := arrow{event: i, client: e.Client, store: e.Store, from: c.sent.At, to: e.At, verb: c.sent.Verb, kind: c.sent.Kind}
 		switch {
-		case e.What == sim.Lost && !e.Answer:
+		case e.What == sim.Lost && !e.Response:
 			a.lost = true
 			a.to = max(a.to, a.from+t.Plan.Noise.Base)
 		case e.What == sim.Lost:

@@ -93,7 +93,7 @@ func newLayout(w *describer, from, to time.Duration) *layout {
 	for i, c := range l.clients {
 		if c != nil {
 			y = c.place(y+8, barRow) + 4
-			l.names = append(l.names, Lane{t.Who(i), c.top + 3, fmt.Sprintf("c%d", i%colors)})
+			l.names = append(l.names, Lane{t.ClientName(i), c.top + 3, fmt.Sprintf("c%d", i%colors)})
 		}
 	}
 	y += 30

@@ -106,7 +106,7 @@ func IsPage(file []byte) bool { return bytes.Contains(file, []byte("· quorum si
 
 // focus returns the position of the first violation, or else of the first fault.
 func (p *diagram) focus() float64 {
-	for _, what := range []sim.What{sim.Breaks, sim.FaultOn} {
+	for _, what := range []sim.EventKind{sim.Breaks, sim.FaultOn} {
 		for i := range p.t.Events {
 			if e := &p.t.Events[i]; e.What == what && p.shows(e.At, e.At) {
 				return p.place(e.At)

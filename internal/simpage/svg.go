@@ -123,7 +123,7 @@ func (p *diagram) bar(class string, b *bar, y, height float64, tooltip string) {
 
 func (p *diagram) leaseBars() {
 	for c, lane := range p.clients {
-		client := p.t.Who(c)
+		client := p.t.ClientName(c)
 		for _, b := range p.waits[c] {
 			p.rect(fmt.Sprintf("wait c%d", c%colors), p.place(b.from), p.place(b.to), lane.top+barRow*float64(b.row)+5, barHeight-10,
 				title("%s waits for %s", client, p.t.Key(b.key)))
@@ -155,7 +155,7 @@ func (p *diagram) leaseBars() {
 func (p *diagram) voteBars() {
 	for s, lane := range p.stores {
 		for _, b := range p.votes[s] {
-			client, y := p.t.Who(b.client), lane.top+voteRow*float64(b.row)
+			client, y := p.t.ClientName(b.client), lane.top+voteRow*float64(b.row)
 			token := "token " + p.w.token(b.token)
 			p.bar("vote", &b, y, voteHeight, title("%s's vote for %s on %s, %s, from %s to %s",
 				p.t.Store(s), client, p.t.Key(b.key), token, seconds(b.from), seconds(b.to)))

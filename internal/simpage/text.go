@@ -80,7 +80,7 @@ func seconds(d time.Duration) string {
 }
 
 func (w *describer) event(e *sim.Event) string {
-	client, store, key := w.trace.Who(e.Client), "", w.trace.Key(e.Key)
+	client, store, key := w.trace.ClientName(e.Client), "", w.trace.Key(e.Key)
 	if e.Store >= 0 {
 		store = w.trace.Store(e.Store)
 	}
@@ -153,7 +153,7 @@ func (w *describer) message(e *sim.Event, client, store string) string {
 		}
 		return fmt.Sprintf("%s sends %s to %s%s", client, what, store, detail)
 	case sim.Lost:
-		if e.Answer {
+		if e.Response {
 			return fmt.Sprintf("%s's response to %s's %s request is lost", store, client, what)
 		}
 		return fmt.Sprintf("%s's %s request to %s is lost", client, what, store)
@@ -214,7 +214,7 @@ func faultText(t *sim.Trace, f *sim.Fault) string {
 		}
 	}
 	for _, c := range f.Clients {
-		clients = append(clients, strings.TrimPrefix(t.Who(c), "client "))
+		clients = append(clients, strings.TrimPrefix(t.ClientName(c), "client "))
 	}
 	client := "all clients"
 	switch {
@@ -259,32 +259,32 @@ func listNames(what string, names []string) string {
 // faultTexts are format strings with these arguments: clients, stores, amount, percentage,
 // duration and key.
 var faultTexts = [sim.FaultKinds]string{
-	sim.Partition:      "%[1]s and %[2]s cannot reach each other%[5]s",
-	sim.PartitionAsk:   "requests from %[1]s to %[2]s are lost%[5]s",
-	sim.PartitionReply: "responses from %[2]s to %[1]s are lost%[5]s",
-	sim.Clog:           "messages between %[1]s and %[2]s are delayed%[5]s",
-	sim.Slow:           "responses from %[2]s are %[3]v late%[5]s",
-	sim.Hang:           "%[2]s hung%[5]s",
-	sim.Full:           "%[2]s failing every request%[5]s",
-	sim.Deny:           "%[2]s rejecting every vote%[5]s",
-	sim.Crash:          "%[2]s down%[5]s, then restarted with all data",
-	sim.Restart:        "%[2]s down%[5]s, then restarted with possible data loss",
-	sim.Forget:         "%[2]s down%[5]s, then restarted empty",
-	sim.Flush:          "%[2]s wiped without a restart%.0[5]s",
-	sim.RollBack:       "%[2]s down%[5]s, then rolled back by %[3]v",
-	sim.ClockStep:      "the clock of %[2]s jumps by %[3]v%.0[5]s",
-	sim.ClockRate:      "the clock of %[2]s runs %[4]g%% fast%[5]s",
-	sim.ClockFreeze:    "the clock of %[2]s stops%[5]s",
-	sim.Pause:          "%[1]s paused%[5]s",
-	sim.Kill:           "%[1]s down%[5]s, then restarted",
-	sim.Drift:          "the clock of %[1]s runs %[4]g%% fast%[5]s",
-	sim.Doze:           "%[1]s suspended with a stopped clock%[5]s",
-	sim.Lossy:          "%[4]g%% of messages between %[1]s and %[2]s are lost, and as many are duplicated%[5]s",
-	sim.Echo:           "requests from %[1]s to %[2]s are delivered again %[3]v later%[5]s",
-	sim.Drop:           "the votes for %[6]s are deleted from %[2]s%.0[5]s",
-	sim.Evict:          "all data for %[6]s is deleted from %[2]s%.0[5]s",
-	sim.ClockLeap:      "the clock of %[2]s jumps by %[3]v and back between requests%.0[5]s",
-	sim.Twins:          "the addresses of %[2]s point to one server%[5]s",
-	sim.Isolate:        "%[1]s and %[2]s isolated from all others%[5]s",
-	sim.Split:          "%[2]s split into two servers, with %[1]s using the second%[5]s",
+	sim.Partition:        "%[1]s and %[2]s cannot reach each other%[5]s",
+	sim.PartitionRequest: "requests from %[1]s to %[2]s are lost%[5]s",
+	sim.PartitionReply:   "responses from %[2]s to %[1]s are lost%[5]s",
+	sim.Clog:             "messages between %[1]s and %[2]s are delayed%[5]s",
+	sim.Slow:             "responses from %[2]s are %[3]v late%[5]s",
+	sim.Hang:             "%[2]s hung%[5]s",
+	sim.Full:             "%[2]s failing every request%[5]s",
+	sim.Deny:             "%[2]s rejecting every vote%[5]s",
+	sim.Crash:            "%[2]s down%[5]s, then restarted with all data",
+	sim.Restart:          "%[2]s down%[5]s, then restarted with possible data loss",
+	sim.Forget:           "%[2]s down%[5]s, then restarted empty",
+	sim.Flush:            "%[2]s wiped without a restart%.0[5]s",
+	sim.RollBack:         "%[2]s down%[5]s, then rolled back by %[3]v",
+	sim.ClockStep:        "the clock of %[2]s jumps by %[3]v%.0[5]s",
+	sim.ClockRate:        "the clock of %[2]s runs %[4]g%% fast%[5]s",
+	sim.ClockFreeze:      "the clock of %[2]s stops%[5]s",
+	sim.Pause:            "%[1]s paused%[5]s",
+	sim.Kill:             "%[1]s down%[5]s, then restarted",
+	sim.Drift:            "the clock of %[1]s runs %[4]g%% fast%[5]s",
+	sim.Doze:             "%[1]s suspended with a stopped clock%[5]s",
+	sim.Lossy:            "%[4]g%% of messages between %[1]s and %[2]s are lost, and as many are duplicated%[5]s",
+	sim.Echo:             "requests from %[1]s to %[2]s are delivered again %[3]v later%[5]s",
+	sim.Drop:             "the votes for %[6]s are deleted from %[2]s%.0[5]s",
+	sim.Evict:            "all data for %[6]s is deleted from %[2]s%.0[5]s",
+	sim.ClockLeap:        "the clock of %[2]s jumps by %[3]v and back between requests%.0[5]s",
+	sim.Twins:            "the addresses of %[2]s point to one server%[5]s",
+	sim.Isolate:          "%[1]s and %[2]s isolated from all others%[5]s",
+	sim.Split:            "%[2]s split into two servers, with %[1]s using the second%[5]s",
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Deaf returns an address at which connection attempts hang, as they do behind a firewall that
+// BlackholeAddr returns an address at which connection attempts hang, as they do behind a firewall that
 // drops packets. It uses a listening socket with a full backlog.
-func Deaf(t testing.TB) (addr string) {
+func BlackholeAddr(t testing.TB) (addr string) {
 	t.Helper()
 	fd, addr := bind(t)
 	if err := syscall.Listen(fd, 0); err != nil {
@@ -29,8 +29,8 @@ func Deaf(t testing.TB) (addr string) {
 	return ""
 }
 
-// Closed returns an address that refuses connections until the test ends.
-func Closed(t testing.TB) (addr string) {
+// RefusingAddr returns an address that refuses connections until the test ends.
+func RefusingAddr(t testing.TB) (addr string) {
 	t.Helper()
 	_, addr = bind(t)
 	return addr

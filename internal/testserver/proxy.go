@@ -29,7 +29,7 @@ type Proxy struct {
 	to     string            // see Move
 	held   [2]bool           // whether requests and responses are held back
 	resume chan struct{}     // closed by Resume
-	cold   time.Duration     // see Cold
+	cold   time.Duration     // see DelayFirstResponse
 	delay  time.Duration     // see Delay
 	conns  map[net.Conn]bool // true after Forget
 
@@ -86,9 +86,9 @@ func (p *Proxy) Resume() {
 	p.resume = make(chan struct{})
 }
 
-// Forget drops all further traffic on the existing connections without closing them, as when a NAT
+// DropExisting drops all further traffic on the existing connections without closing them, as when a NAT
 // or load balancer loses its state. New connections work.
-func (p *Proxy) Forget() {
+func (p *Proxy) DropExisting() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
@@ -96,8 +96,8 @@ func (p *Proxy) Forget() {
 	}
 }
 
-// Cold delays the first response on each new connection by d.
-func (p *Proxy) Cold(d time.Duration) {
+// DelayFirstResponse delays the first response on each new connection by d.
+func (p *Proxy) DelayFirstResponse(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cold = d

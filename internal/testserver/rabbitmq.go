@@ -40,7 +40,7 @@ func Rabbit(t testing.TB) *RabbitNode {
 	n.process = process{
 		t: t, log: filepath.Join(n.dir, "rabbitmq.log"),
 		command: func() *exec.Cmd { return n.command(program, ports) },
-		ready:   n.greets,
+		ready:   n.handshake,
 	}
 	n.epmd = process{
 		t: t, name: "epmd", log: filepath.Join(n.dir, "epmd.log"),
@@ -107,8 +107,8 @@ func (n *RabbitNode) command(program string, ports []string) *exec.Cmd {
 	return n.logOutput(cmd)
 }
 
-// greets returns nil when the broker responds to the AMQP 0-9-1 protocol header.
-func (n *RabbitNode) greets() error {
+// handshake returns nil when the broker responds to the AMQP 0-9-1 protocol header.
+func (n *RabbitNode) handshake() error {
 	conn, err := net.DialTimeout("tcp", n.addr, time.Second)
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 
 // FuzzParse checks that a queue either round-trips or is rejected.
 func FuzzParse(f *testing.F) {
-	f.Add(List{waiter(1, Answered+"7", ""), waiter(2, "7", "ABC"), waiter(3, None, "")}.String())
+	f.Add(List{waiter(1, Notified+"7", ""), waiter(2, "7", "ABC"), waiter(3, None, "")}.String())
 	f.Add("1\n")
 	f.Add("2\nx")
 	f.Add("1\n00000000000000000000000000000000 0 0 0 0 2001700000000000000 0 -") // more than a Duration holds

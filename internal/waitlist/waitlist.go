@@ -42,7 +42,7 @@ type Waiter struct {
 // Special values and prefixes of Waiter.Turn.
 const (
 	None     = "-" // the waiter has no turn
-	Answered = "=" // the waiter needs no notification
+	Notified = "=" // the waiter needs no notification
 )
 
 // List is a queue, in order.
@@ -184,36 +184,36 @@ func (l List) Last(id core.ID) int64 {
 	return l[len(l)-1].Ticket
 }
 
-// Ask holds the fields of a request that affect the waiter's entry.
-type Ask struct {
+// Request holds the fields of a request that affect the waiter's entry.
+type Request struct {
 	Owner  core.Owner
 	Keep   time.Duration
 	Client string
 }
 
-// After returns the list that corresponds to rec and name after a decision of the model. ask is
+// After returns the list that corresponds to rec and state after a decision of the model. req is
 // nil unless the request waits in the queue.
-func (l List) After(rec *model.Record, name *model.Name, ask *Ask) (all List) {
-	all = slices.Grow(all, len(name.Queue))
-	counter := name.Counter
-	if !name.Known {
+func (l List) After(rec *model.Record, state *model.KeyState, req *Request) (all List) {
+	all = slices.Grow(all, len(state.Queue))
+	counter := state.Counter
+	if !state.Known {
 		counter = rec.Step << core.StepBits
 	}
-	for _, e := range name.Queue {
+	for _, e := range state.Queue {
 		w := Waiter{Turn: None}
 		if i := l.Index(e.Owner.ID); i >= 0 {
 			w = l[i]
 		}
-		isSender := ask != nil && ask.Owner == e.Owner
+		isSender := req != nil && req.Owner == e.Owner
 		if isSender {
-			w.Keep, w.Client = ask.Keep, ask.Client
+			w.Keep, w.Client = req.Keep, req.Client
 			w.Beat++
 		}
 		switch {
 		case e.Turn == 0:
 			w.Turn = None
 		case isSender:
-			w.Turn = Answered + strconv.FormatInt(counter, 10)
+			w.Turn = Notified + strconv.FormatInt(counter, 10)
 		case w.Turn == None:
 			w.Turn = strconv.FormatInt(counter, 10)
 		}

@@ -18,7 +18,7 @@ func waiter(id byte, turn, client string) Waiter {
 }
 
 func TestEncodingRoundTrips(t *testing.T) {
-	all := List{waiter(1, Answered+"7", ""), waiter(2, "7", "ABC"), waiter(3, None, "")}
+	all := List{waiter(1, Notified+"7", ""), waiter(2, "7", "ABC"), waiter(3, None, "")}
 	text := all.String()
 	read, err := Parse(text)
 	if err != nil || len(read) != len(all) {
@@ -84,16 +84,16 @@ func TestEntriesAgeFromFirstObservation(t *testing.T) {
 
 func TestListIsUpdatedFromModelQueue(t *testing.T) {
 	all := List{waiter(1, None, "x"), waiter(2, None, "y"), waiter(3, "5", "z")}
-	ask := &Ask{Owner: core.Owner{ID: core.ID{4}, Attempt: 1}, Keep: time.Second, Client: "me"}
-	name := model.Name{Known: true, Counter: 9}
+	req := &Request{Owner: core.Owner{ID: core.ID{4}, Attempt: 1}, Keep: time.Second, Client: "me"}
+	name := model.KeyState{Known: true, Counter: 9}
 	entry := func(id byte, turn model.Time) model.Entry {
 		return model.Entry{Owner: core.Owner{ID: core.ID{id}, Attempt: uint32(id)}, Ticket: int64(id), Claim: time.Second, Turn: turn}
 	}
 	mine := entry(4, 1)
-	mine.Owner = ask.Owner
+	mine.Owner = req.Owner
 	name.Queue = []model.Entry{mine, entry(2, 1), entry(3, 0)}
 	var got []string
-	for _, w := range all.After(&model.Record{}, &name, ask) {
+	for _, w := range all.After(&model.Record{}, &name, req) {
 		got = append(got, string('0'+rune(w.Owner.ID[0]))+w.Client+w.Turn)
 	}
 	if want := []string{"4me=9", "2y9", "3z-"}; !slices.Equal(got, want) {
@@ -126,7 +126,7 @@ func TestOnlyOldEntriesAreRewritten(t *testing.T) {
 	if !again(None, 15*time.Second) {
 		t.Error("a 15 s old entry was not refreshed")
 	}
-	if !again(Answered+"7", 0) {
+	if !again(Notified+"7", 0) {
 		t.Error("a new turn was not written")
 	}
 }

@@ -30,7 +30,7 @@ func TestAcceptanceOnACluster(t *testing.T) {
 	t.Run("dropped connections fail at most two calls", func(t *testing.T) {
 		t.Parallel()
 		p, prefix := testserver.NewProxy(t, agent.Addr), consulstore.Prefix("dropped")
-		acceptance.Cut{Store: store(t, client(t, p.Addr), prefix), Forget: p.Forget, Other: store(t, client(t, limited.Addr), prefix)}.Run(t)
+		acceptance.DroppedConnections{Store: store(t, client(t, p.Addr), prefix), Forget: p.DropExisting, Other: store(t, client(t, limited.Addr), prefix)}.Run(t)
 	})
 	t.Run("suite", func(t *testing.T) {
 		t.Parallel()
@@ -50,7 +50,7 @@ func testSuite(t *testing.T, nodes ...*testserver.ConsulNode) {
 		n++
 		for i, node := range nodes {
 			prefix, addr := fmt.Sprint("suite-", n), node.Addr
-			s := acceptance.Opened(t, consulstore.Opener(), fmt.Sprintf("consul://%s?min-ttl=1s&name=node%d&prefix=%s", addr, i, prefix))
+			s := acceptance.MustOpen(t, consulstore.Opener(), fmt.Sprintf("consul://%s?min-ttl=1s&name=node%d&prefix=%s", addr, i, prefix))
 			members = append(members, acceptance.Member{Store: s, Forget: func() {
 				if _, err := client(t, addr).KV().DeleteTree(prefix+"/", nil); err != nil {
 					t.Fatal(err)
@@ -77,7 +77,7 @@ func testFailover(t *testing.T, node *testserver.ConsulNode) {
 			},
 			Clients: map[string]func(*testing.T, string) quorum.Store{
 				"DSN": func(t *testing.T, addr string) quorum.Store {
-					return acceptance.Opened(t, consulstore.Opener(), "consul://"+addr+"?min-ttl=1s&prefix="+prefix(addr))
+					return acceptance.MustOpen(t, consulstore.Opener(), "consul://"+addr+"?min-ttl=1s&prefix="+prefix(addr))
 				},
 				"supplied": func(t *testing.T, addr string) quorum.Store {
 					return store(t, client(t, addr), consulstore.Prefix(prefix(addr)))

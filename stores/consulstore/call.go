@@ -48,7 +48,7 @@ type call struct {
 }
 
 // decision applies the model to the state that was read.
-type decision = func(rec *model.Record, name *model.Name, now model.Time)
+type decision = func(rec *model.Record, state *model.KeyState, now model.Time)
 
 // View implements [modelstore.Backend].
 func (c *call) View(ctx context.Context, key string, decide decision) error {
@@ -77,8 +77,8 @@ func (c *call) view(ctx context.Context, key string, decide decision) error {
 		if again && snap.recordIndex == 0 && rec.Standing != model.Unused {
 			continue // another client may have created the record and removed firstKey since the read
 		}
-		name := snap.modelName("", now, c.Request.MaxTTL)
-		decide(&rec, &name, now)
+		state := snap.modelName("", now, c.Request.MaxTTL)
+		decide(&rec, &state, now)
 		return nil
 	}
 }

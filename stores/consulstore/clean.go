@@ -116,13 +116,13 @@ func (s *Store) idle(snap *snapshot) bool {
 	rec := snap.modelRecord()
 	// The high-water mark must stay as it is in the record that the transaction compares.
 	now, ok := rec.Follow(model.Time(s.wall().UnixMicro()), true, false)
-	name := snap.modelName("", now, time.Hour)
+	state := snap.modelName("", now, time.Hour)
 	// A short-lived client cannot watch entries expire, so it judges a queue by its newest
 	// ticket. At worst a live waiter is removed, and its next poll restores its place.
 	if n := len(snap.queue); n > 0 && snap.queueIndex < snap.recordIndex && now.Sub(model.Time(snap.queue[n-1].Ticket)) > core.CounterRest {
-		name.Queue = nil
+		state.Queue = nil
 	}
-	return ok && name.Idle(&rec, now)
+	return ok && state.Idle(&rec, now)
 }
 
 // A sweep is a background run of [Store.Clean] that survives its client. The transaction that

@@ -27,7 +27,7 @@ func TestTokensIncreaseDuringCleanup(t *testing.T) {
 	j.of(s)
 	j.of(other)
 	var requests atomic.Int64
-	acceptance.Cleaned{
+	acceptance.CounterCleanup{
 		Clients: []quorum.Store{s, other}, Workers: 50, Rounds: 12,
 		Request: func(worker, round int) quorum.Request {
 			if requests.Add(1)%20 == 0 { // tied to progress, since each jump fails all pending writes

@@ -34,7 +34,7 @@ func TestConformanceWithOpenerOverTLS(t *testing.T) {
 	node, other := testserver.ConsulAgent(t, servers, acl, https), testserver.ConsulAgent(t, servers, acl, https)
 	t.Run("documented permissions suffice", func(t *testing.T) {
 		agents := []*testserver.ConsulNode{node, other}
-		acceptance.Everyday(t, func() quorum.Store {
+		acceptance.BasicOperations(t, func() quorum.Store {
 			slices.Reverse(agents)
 			return store(t, tokenClient(t, agents[0], token), consulstore.Prefix("checks/everyday"))
 		})
@@ -42,7 +42,7 @@ func TestConformanceWithOpenerOverTLS(t *testing.T) {
 	files := func(ca string, client testserver.KeyPair) string {
 		return "?name=a&prefix=checks/dsn&ca=" + ca + "&cert=" + client.Cert + "&key=" + client.Key
 	}
-	acceptance.Secured{
+	acceptance.MutualTLS{
 		Opener: consulstore.Opener(),
 		Good:   "consuls://:" + token + "@" + node.AddrTLS + files(c.CA, c.Client),
 		Bad: map[string]string{

@@ -25,7 +25,7 @@ import (
 
 // opened returns a store whose client was created from a DSN.
 func opened(t *testing.T, addr string) quorum.Store {
-	return acceptance.Opened(t, consulstore.Opener(), "consul://"+addr+"?name=a&min-ttl=1s")
+	return acceptance.MustOpen(t, consulstore.Opener(), "consul://"+addr+"?name=a&min-ttl=1s")
 }
 
 // TestWatchesBeyondTheDedicatedConnections checks that shared queries and polls report the
@@ -80,7 +80,7 @@ func TestTLSUsesHTTP2(t *testing.T) {
 	t.Parallel()
 	c := testserver.NewCertificates(t)
 	node := testserver.Consul(t, testserver.ConsulTLS(c.CA, c.Server.Cert, c.Server.Key))
-	s := acceptance.Opened(t, consulstore.Opener(), "consuls://"+node.AddrTLS+"?ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
+	s := acceptance.MustOpen(t, consulstore.Opener(), "consuls://"+node.AddrTLS+"?ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
 	var protocol string
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 		TLSHandshakeDone: func(state tls.ConnectionState, _ error) { protocol = state.NegotiatedProtocol },

@@ -22,8 +22,8 @@ func TestRotatedTokenAppliesToRunningStore(t *testing.T) {
 		}
 	}
 	write(old)
-	inline, rotate := acceptance.Rotating(t, consulstore.Opener(), "consul://:"+old+"@"+node.Addr)
-	fromFile := acceptance.Opened(t, consulstore.Opener(), "consul://"+node.Addr+"?token_file="+file)
+	inline, rotate := acceptance.OpenRotatable(t, consulstore.Opener(), "consul://:"+old+"@"+node.Addr)
+	fromFile := acceptance.MustOpen(t, consulstore.Opener(), "consul://"+node.Addr+"?token_file="+file)
 	first, second := longRequest("first"), longRequest("second")
 	acceptance.MustAcquire(t, inline, first)
 	acceptance.MustAcquire(t, fromFile, second)
@@ -46,7 +46,7 @@ func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 	c := testserver.NewCertificates(t)
 	node := testserver.Consul(t, testserver.ConsulTLS(c.CA, c.Server.Cert, c.Server.Key))
 	declareNew(t, store(t, client(t, node.Addr)))
-	s := acceptance.Opened(t, consulstore.Opener(), "consuls://"+node.AddrTLS+"?ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
+	s := acceptance.MustOpen(t, consulstore.Opener(), "consuls://"+node.AddrTLS+"?ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
 	r := longRequest("k")
 	acceptance.MustAcquire(t, s, r)
 	c.Replace(t)

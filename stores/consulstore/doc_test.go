@@ -23,7 +23,7 @@ func TestDocumentedLimits(t *testing.T) {
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
 	}
-	acceptance.Documented(t,
+	acceptance.WantDocumented(t,
 		fmt.Sprintf("TTLs of %.0f s to %.0f h", want.MinTTL.Seconds(), consulstore.SessionMax.Hours()),
 		"free after twice its TTL", // TestLockOfKilledHolderExpires
 		"Acquire takes two round trips, and one when it is rejected. Extend takes one, and two when it raises the token. Release takes one", // TestRoundTrips

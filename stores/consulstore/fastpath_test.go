@@ -40,10 +40,10 @@ func freeze(s *consulstore.Store) {
 type oneKey struct {
 	modelstore.Backend
 	record model.Record
-	name   model.Name
+	name   model.KeyState
 }
 
-func (k *oneKey) Update(_ context.Context, _ string, f func(*model.Record, *model.Name, model.Time)) error {
+func (k *oneKey) Update(_ context.Context, _ string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	f(&k.record, &k.name, frozenTime)
 	return nil
 }

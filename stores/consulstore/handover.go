@@ -39,7 +39,7 @@ func (c *call) canHandOver(own ownVote) bool {
 // lock has further state or the successor is an older client.
 func (c *call) addHandover(p *plan) {
 	after := &p.after
-	if len(after.votes)+len(after.tombs)+len(after.forced) > 0 || len(after.queue) == 0 {
+	if len(after.votes)+len(after.tombstones)+len(after.forced) > 0 || len(after.queue) == 0 {
 		return
 	}
 	first := &after.queue[0]

@@ -52,7 +52,7 @@ func overHTTP2(t *testing.T, node *testserver.ConsulNode, intercept func(http.Re
 	}
 	server.StartTLS()
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
-	return acceptance.Opened(t, consulstore.Opener(), "consuls://"+listener.Addr().String()+"?name=a&min-ttl=1s&ca="+c.CA), connections
+	return acceptance.MustOpen(t, consulstore.Opener(), "consuls://"+listener.Addr().String()+"?name=a&min-ttl=1s&ca="+c.CA), connections
 }
 
 func TestReconnectingSparesRequestsInFlight(t *testing.T) {

@@ -49,7 +49,7 @@ func inboxKey(dir string, slot int) string { return dir + inboxPart + strconv.It
 func (s *snapshot) mergeInbox() {
 	for i := range s.inbox {
 		e := &s.inbox[i]
-		e.obsolete = s.queue.Has(e.Owner.ID) || slices.ContainsFunc(s.tombs, func(t tombValue) bool {
+		e.obsolete = s.queue.Has(e.Owner.ID) || slices.ContainsFunc(s.tombstones, func(t tombValue) bool {
 			return t.Attempt >= e.Owner.Attempt && modelstore.ParseID(t.Owner) == e.Owner.ID
 		})
 		if !e.obsolete {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestDefaultNamesDistinguishKeyspaces(t *testing.T) {
-	acceptance.Names(t, consulstore.Opener(), map[string]string{
+	acceptance.WantStoreNames(t, consulstore.Opener(), map[string]string{
 		"consul://h":                            "consul://h",
 		"consul://h/":                           "consul://h",
 		"consul://:secret@h:1?min-ttl=1s":       "consul://h:1",
@@ -78,5 +78,5 @@ func TestTokenAsUserNameIsRejected(t *testing.T) {
 
 func TestOpenerIgnoresTheTokenFileVariable(t *testing.T) {
 	t.Setenv("CONSUL_HTTP_TOKEN_FILE", filepath.Join(t.TempDir(), "missing"))
-	acceptance.Opened(t, consulstore.Opener(), "consul://127.0.0.1:1")
+	acceptance.MustOpen(t, consulstore.Opener(), "consul://127.0.0.1:1")
 }

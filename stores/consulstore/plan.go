@@ -57,16 +57,16 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	if err != nil {
 		return nil, err
 	}
-	var name *model.Name
+	var state *model.KeyState
 	if key != "" {
 		n := snap.modelName(c.Request.Owner.Hex(), now, c.Request.MaxTTL)
-		name = &n
+		state = &n
 	}
-	standing, end := rec.Standing, rec.End
-	decide(&rec, name, now)
+	votingState, end := rec.Standing, rec.End
+	decide(&rec, state, now)
 	p := &plan{before: snap, after: *snap}
-	p.after.votes, p.after.tombs = nil, nil
-	begins := rec.Standing == model.Quarantined && (standing != model.Quarantined || end != rec.End)
+	p.after.votes, p.after.tombstones = nil, nil
+	begins := rec.Standing == model.Quarantined && (votingState != model.Quarantined || end != rec.End)
 	if err := c.planRecord(ctx, p, &rec, begins); err != nil {
 		return nil, err
 	}
@@ -74,13 +74,13 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 		p.ops = append(p.ops, claim)
 	}
 	recordStays := !p.writes()
-	if name != nil {
-		if err := c.planLock(ctx, p, key, &rec, name, now); err != nil {
+	if state != nil {
+		if err := c.planLock(ctx, p, key, &rec, state, now); err != nil {
 			return nil, err
 		}
 		p.joins = recordStays && c.waits() && p.own == nil && len(p.after.votes) == len(snap.votes)
 	}
-	p.kind, p.recordIndex, p.life = criticalTxn, snap.recordIndex, p.after.record.Life
+	p.kind, p.recordIndex, p.generation = criticalTxn, snap.recordIndex, p.after.record.Life
 	if recordStays {
 		if p.dir = lockDir(key); p.own == nil {
 			p.kind = minorTxn
@@ -90,12 +90,12 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 }
 
 // planLock adds the operations for the changes to the lock.
-func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Record, name *model.Name, now model.Time) error {
+func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Record, state *model.KeyState, now model.Time) error {
 	dir, owner := lockDir(key), c.Request.Owner.Hex()
 	var ops api.TxnOps
 	holds := map[string]bool{}
-	for i := range name.Votes {
-		v := &name.Votes[i]
+	for i := range state.Votes {
+		v := &state.Votes[i]
 		id := modelstore.HexID(v.Owner.ID)
 		holds[id] = true
 		if id != owner {
@@ -110,19 +110,19 @@ func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Rec
 	}
 	drops, evicted := c.planDrops(p, dir, holds)
 	ops = append(drops, ops...)
-	marks, err := c.planMarks(ctx, p, dir, name, evicted)
+	marks, err := c.planMarks(ctx, p, dir, state, evicted)
 	if err != nil {
 		return err
 	}
 	ops = append(ops, marks...)
-	queue := c.planQueue(p, dir, rec, name, len(drops) > 0, len(ops)+len(p.ops) == 0)
+	queue := c.planQueue(p, dir, rec, state, len(drops) > 0, len(ops)+len(p.ops) == 0)
 	var count api.TxnOps
 	switch {
 	case p.inboxWake != "":
 	case len(ops) == 0 && !p.queueChanged:
 		return nil
 	default:
-		count = c.planCount(p, dir, name, len(ops) > 0)
+		count = c.planCount(p, dir, state, len(ops) > 0)
 	}
 	// Compare the record. Otherwise a counter that was absent at the read, and has since been
 	// created and deleted, would look unchanged, and its tokens would be issued twice. A release
@@ -147,19 +147,19 @@ func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Rec
 // earlier reads fail. A waiter that joins an empty queue checks the counter instead, because a
 // concurrent release would notify nobody. If there are other waiters, such a release changes the
 // queue, which is compared.
-func (c *call) planCount(p *plan, dir string, name *model.Name, votesChanged bool) api.TxnOps {
+func (c *call) planCount(p *plan, dir string, state *model.KeyState, votesChanged bool) api.TxnOps {
 	count := c.op(api.KVCAS, dir+countPart)
 	count.KV.Index = p.before.countIndex
 	switch {
-	case !votesChanged && (c.Verb == request.Release || len(name.Queue) > 1 && !c.cached) && p.after.count == p.before.count:
+	case !votesChanged && (c.Verb == request.Release || len(state.Queue) > 1 && !c.cached) && p.after.count == p.before.count:
 		return nil
 	case votesChanged || p.after.count != p.before.count:
 		p.after.count = countValue{
-			Writer: name.Writer, Keep: int64(name.Keep), Votes: len(name.Votes), Last: uint8(name.Last),
+			Writer: state.Writer, Keep: int64(state.Keep), Votes: len(state.Votes), Last: uint8(state.Last),
 			Writes: p.before.count.Writes + 1, Served: p.after.count.Served,
 		}
-		if name.Known {
-			p.after.count.Number = name.Counter
+		if state.Known {
+			p.after.count.Number = state.Counter
 		}
 		count.KV.Value = encode(p.after.count)
 	case c.waits() && c.conflicts > 0 && p.before.countIndex > 0:
@@ -313,14 +313,14 @@ func (c *call) planRecord(ctx context.Context, p *plan, rec *model.Record, begin
 
 // planMarks writes a new tombstone, and the list of owners that lost their votes to a takeover.
 // Each is a key that expires with a dedicated session.
-func (c *call) planMarks(ctx context.Context, p *plan, dir string, name *model.Name, evicted int) (ops api.TxnOps, err error) {
+func (c *call) planMarks(ctx context.Context, p *plan, dir string, state *model.KeyState, evicted int) (ops api.TxnOps, err error) {
 	known := map[string]uint32{} // the latest attempt that a tombstone rejects, by owner
-	for _, t := range p.before.tombs {
+	for _, t := range p.before.tombstones {
 		known[t.Owner] = max(known[t.Owner], t.Attempt)
 	}
-	for _, t := range name.Tombs {
+	for _, t := range state.Tombs {
 		value := tombValue{Owner: modelstore.HexID(t.ID), Attempt: t.Attempt}
-		p.after.tombs = append(p.after.tombs, value)
+		p.after.tombstones = append(p.after.tombstones, value)
 		if attempt, ok := known[value.Owner]; ok && attempt >= value.Attempt {
 			continue
 		}

@@ -26,7 +26,7 @@ type releasedKey struct {
 // record remembers the state after a release, unless it contains something that can expire:
 // an expiry does not change any index that a transaction compares.
 func (p *predictor) record(r releasedKey) {
-	if snap := r.snap; len(snap.votes)+len(snap.tombs)+len(snap.forced) == 0 && snap.record.Quarantine == "" {
+	if snap := r.snap; len(snap.votes)+len(snap.tombstones)+len(snap.forced) == 0 && snap.record.Quarantine == "" {
 		p.released.Store(&r)
 	}
 }

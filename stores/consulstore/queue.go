@@ -70,7 +70,7 @@ func served(count countValue, votes []model.Vote) func([16]byte) bool {
 
 // planQueue writes the queue if it changed, and otherwise compares it if the decision depends on
 // it. voteEnds indicates that the call deletes a vote, and onlyQueue that it has nothing else to write.
-func (c *call) planQueue(p *plan, dir string, rec *model.Record, name *model.Name, voteEnds, onlyQueue bool) (ops api.TxnOps) {
+func (c *call) planQueue(p *plan, dir string, rec *model.Record, state *model.KeyState, voteEnds, onlyQueue bool) (ops api.TxnOps) {
 	own, before := core.ID(c.Request.Owner.ID), p.before.queue
 	switch {
 	case c.Verb == request.Extend:
@@ -85,13 +85,13 @@ func (c *call) planQueue(p *plan, dir string, rec *model.Record, name *model.Nam
 			return api.TxnOps{c.op(api.KVGetTree, dir+queuePart)}
 		}
 	}
-	var ask *waitlist.Ask
+	var ask *waitlist.Request
 	if c.waits() {
-		ask = &waitlist.Ask{Owner: core.Owner{ID: own, Attempt: c.Request.Owner.Attempt}, Keep: c.Request.Keep, Client: c.clientID}
+		ask = &waitlist.Request{Owner: core.Owner{ID: own, Attempt: c.Request.Owner.Attempt}, Keep: c.Request.Keep, Client: c.clientID}
 	}
-	after := before.After(rec, name, ask)
+	after := before.After(rec, state, ask)
 	after.Refresh(before, p.before.ages)
-	if onlyQueue && c.fitsInbox(p, name.Votes, after) {
+	if onlyQueue && c.fitsInbox(p, state.Votes, after) {
 		if c.inboxWake.value == "" {
 			if ops := c.planInbox(p, dir, after); ops != nil {
 				return ops
@@ -108,7 +108,7 @@ func (c *call) planQueue(p *plan, dir string, rec *model.Record, name *model.Nam
 	if c.waits() || c.Verb == request.Release { // these remove the entry of the waiter served last
 		count.Served = ""
 	}
-	p.queueChanged = !slices.Equal(after, before.Without(served(count, name.Votes))) ||
+	p.queueChanged = !slices.Equal(after, before.Without(served(count, state.Votes))) ||
 		slices.ContainsFunc(p.before.inbox, func(e inboxEntry) bool { return e.obsolete || e.Owner.ID == own })
 	op := c.op(api.KVCAS, dir+queuePart)
 	op.KV.Index = p.before.queueIndex

@@ -37,7 +37,7 @@ type checkpoint struct {
 }
 
 // lostIndex is the index of checkpoint.last after data loss was detected. Every state is
-// then older than the checkpoint, until a quarantine increments the life of the record.
+// then older than the checkpoint, until a quarantine increments the generation of the record.
 const lostIndex = math.MaxUint64
 
 // provenBy reports whether a key that still has this index proves that nothing up to the

@@ -154,7 +154,7 @@ func TestMutualExclusionUnderNetworkFaults(t *testing.T) {
 			storetest.On(every(19), storetest.LateApply(20*time.Millisecond, nil)),
 		)
 	}
-	section := &acceptance.Section{}
+	section := &acceptance.CriticalSection{}
 	var workers sync.WaitGroup
 	for range 4 {
 		workers.Go(func() {

@@ -41,7 +41,7 @@ type snapshot struct {
 	count      countValue
 	countIndex uint64 // 0 if there is no counter
 	votes      []storedVote
-	tombs      []tombValue
+	tombstones []tombValue
 	forced     []forcedValue
 	queue      waitlist.List // including the waiters in the inbox
 	queueIndex uint64        // 0 if the queue's key is absent
@@ -173,7 +173,7 @@ func (s *snapshot) addLockKey(part string, kv *api.KVPair) error {
 	case tombPart:
 		var t tombValue
 		err := decode(kv.Key, kv.Value, &t)
-		s.tombs = append(s.tombs, t)
+		s.tombstones = append(s.tombstones, t)
 		return err
 	case forcedPart:
 		var f forcedValue
@@ -209,8 +209,8 @@ func (s *snapshot) modelRecord() model.Record {
 // are synthesized. Another owner's vote expires after twice its TTL, which is about the longest
 // that Consul keeps it. The requesting owner's vote expires immediately, so that the model
 // promises no more than the session that this call renews or creates.
-func (s *snapshot) modelName(owner string, now model.Time, maxTTL time.Duration) model.Name {
-	n := model.Name{
+func (s *snapshot) modelName(owner string, now model.Time, maxTTL time.Duration) model.KeyState {
+	n := model.KeyState{
 		Known: s.count.Number > 0, Writer: s.count.Writer, Counter: s.count.Number, Keep: model.Time(s.count.Keep),
 		Last: s.previous(),
 	}
@@ -236,15 +236,15 @@ func (s *snapshot) modelName(owner string, now model.Time, maxTTL time.Duration)
 
 // modelMarks returns the tombstones and the owners that lost their votes to a takeover,
 // deduplicated and sorted as the model requires.
-func (s *snapshot) modelMarks(until model.Time) (tombs []model.Tomb, forced []model.Forced) {
+func (s *snapshot) modelMarks(until model.Time) (tombstones []model.Tombstone, forced []model.Forced) {
 	attempts := map[string]uint32{}
-	for _, t := range s.tombs {
+	for _, t := range s.tombstones {
 		attempts[t.Owner] = max(attempts[t.Owner], t.Attempt)
 	}
 	for owner, attempt := range attempts {
-		tombs = append(tombs, model.Tomb{ID: modelstore.ParseID(owner), Attempt: attempt, Until: until})
+		tombstones = append(tombstones, model.Tombstone{ID: modelstore.ParseID(owner), Attempt: attempt, Until: until})
 	}
-	slices.SortFunc(tombs, func(a, b model.Tomb) int { return slices.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(tombstones, func(a, b model.Tombstone) int { return slices.Compare(a.ID[:], b.ID[:]) })
 	labels := map[string]string{}
 	for _, f := range s.forced {
 		for _, owner := range f.Owners {
@@ -255,7 +255,7 @@ func (s *snapshot) modelMarks(until model.Time) (tombs []model.Tomb, forced []mo
 		forced = append(forced, model.Forced{ID: modelstore.ParseID(owner), Label: label, Until: until})
 	}
 	slices.SortFunc(forced, func(a, b model.Forced) int { return slices.Compare(a.ID[:], b.ID[:]) })
-	return tombs, forced
+	return tombstones, forced
 }
 
 // previous returns how the last vote ended. A vote that the counter includes but that is missing must

@@ -50,7 +50,7 @@ type Store struct {
 	cleaner        modelstore.Background
 	closing        atomic.Bool
 	queues         waitlist.Seen
-	texts          modelstore.Texts[*snapshot]
+	texts          modelstore.ValueCache[*snapshot]
 
 	reads, writes, polls   *batcher
 	txnSlots, sessionSlots slots

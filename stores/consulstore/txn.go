@@ -45,7 +45,7 @@ type txn struct {
 	recordIndex uint64 // of the record on which the operations are based
 	checkRecord bool   // fail if the record has changed
 	needsHeader bool   // read the header even if a comparison rules out a restore
-	life        int64  // of the record afterward
+	generation  int64  // of the record afterward
 
 	// The outcome, valid only if sending returned no error.
 	rejection error  // why nothing was applied, usually a failed comparison
@@ -248,7 +248,7 @@ func (s *Store) distribute(m *merged, results api.TxnResults) error {
 	h.rolledBack = m.readsHeader && s.history.observe(m.known, &h)
 	written.Life = max(m.known.last.Life, h.record.Life)
 	for _, t := range m.txns {
-		t.header, written.Life = h, max(written.Life, t.life)
+		t.header, written.Life = h, max(written.Life, t.generation)
 	}
 	if m.kind == criticalTxn {
 		s.history.advanceLast(written)

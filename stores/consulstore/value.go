@@ -18,7 +18,7 @@ var _ quorum.ValueStore = (*Store)(nil)
 // valuePart is the only key in the directory of a value.
 const valuePart = "text"
 
-type storedValue = modelstore.Text[*snapshot]
+type storedValue = modelstore.ValueSnapshot[*snapshot]
 
 // SwapValue implements [quorum.ValueStore].
 func (s *Store) SwapValue(ctx context.Context, r quorum.Request, old, put string) (now string, complete bool, err error) {
@@ -63,10 +63,10 @@ func (s *Store) ListValues(ctx context.Context, r quorum.Request, _ string) (pag
 	return page, s.remote.Wrap(request.Value, "", err)
 }
 
-// valueServer adapts a Store to [modelstore.Texts].
+// valueServer adapts a Store to [modelstore.ValueCache].
 type valueServer struct{ *Store }
 
-// ReadText implements [modelstore.TextServer].
+// ReadText implements [modelstore.ValueServer].
 func (s valueServer) ReadText(ctx context.Context, name string) (*storedValue, error) {
 	t := s.getTree(valueDir(name))
 	if _, err := s.submit(ctx, s.reads, t); err != nil {
@@ -86,7 +86,7 @@ func valueOf(snap *snapshot) *storedValue {
 	return &storedValue{Record: snap.modelRecord(), Complete: snap.complete, Text: snap.text.Text, End: snap.text.End, Version: snap}
 }
 
-// WriteText implements [modelstore.TextServer].
+// WriteText implements [modelstore.ValueServer].
 func (s valueServer) WriteText(ctx context.Context, name string, before *storedValue, text string, end int64) (*storedValue, error) {
 	after := *before.Version
 	after.text = lockValue{text, end}
@@ -102,7 +102,7 @@ func (s valueServer) WriteText(ctx context.Context, name string, before *storedV
 	return valueOf(&after), nil
 }
 
-// CleanTexts implements [modelstore.TextServer].
+// CleanTexts implements [modelstore.ValueServer].
 func (s valueServer) CleanTexts() { s.cleaner.Start(sweepLimit, s.cleanValues) }
 
 // cleanValues deletes expired values. It stops at the first error, because the next round retries.

@@ -17,7 +17,7 @@ func TestValuesExpire(t *testing.T) {
 	s, clock := store(t, client(t, testserver.Consul(t).Addr)), &wallClock{}
 	clock.of(s)
 	declareNew(t, s)
-	acceptance.TextsEnd{
+	acceptance.ValueExpiry{
 		Store:   s,
 		Request: func(key string) quorum.Request { return voteRequest(key, owner()) },
 		Advance: clock.Advance,

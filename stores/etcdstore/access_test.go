@@ -28,17 +28,17 @@ func TestConformanceOverTLS(t *testing.T) {
 		return "?name=a&prefix=dsn&cacert=" + ca + "&cert=" + client.Cert + "&key=" + client.Key
 	}
 	plain := testserver.Etcd(t)
-	acceptance.Secured{
+	acceptance.MutualTLS{
 		Opener: etcdstore.Opener(),
 		Good:   "etcds://" + hosts + files(c.CA, c.Client),
 		Bad: map[string]string{
-			"etcds://" + hosts + files(c.OtherCA, c.Client):      "the client does not trust the authority",
-			"etcds://" + hosts + "?name=a&cacert=" + c.CA:        "client certificate", // the client may see only a closed connection
-			"etcds://" + hosts + files(c.CA, c.Expired):          "certificate",
-			"etcd://" + hosts + "?name=a":                        "does it speak TLS on this port?",
-			"etcd://user:password@" + hosts + "?name=a":          "does it speak TLS on this port?",
-			"etcds://" + plain.Addr + files(c.CA, c.Client):      "the server does not speak TLS on this port",
-			"etcd://user:password@" + testserver.Closed(t) + "/": "connection refused",
+			"etcds://" + hosts + files(c.OtherCA, c.Client):            "the client does not trust the authority",
+			"etcds://" + hosts + "?name=a&cacert=" + c.CA:              "client certificate", // the client may see only a closed connection
+			"etcds://" + hosts + files(c.CA, c.Expired):                "certificate",
+			"etcd://" + hosts + "?name=a":                              "does it speak TLS on this port?",
+			"etcd://user:password@" + hosts + "?name=a":                "does it speak TLS on this port?",
+			"etcds://" + plain.Addr + files(c.CA, c.Client):            "the server does not speak TLS on this port",
+			"etcd://user:password@" + testserver.RefusingAddr(t) + "/": "connection refused",
 		},
 	}.Run(t)
 	conform(t, func() *clientv3.Client {
@@ -52,7 +52,7 @@ func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 	c := testserver.NewCertificates(t)
 	node := testserver.Etcd(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key))
 	declareNew(t, store(t, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, TLS: clientTLS(t, c)})))
-	s := acceptance.Opened(t, etcdstore.Opener(), "etcds://"+node.Addr+"?cacert="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
+	s := acceptance.MustOpen(t, etcdstore.Opener(), "etcds://"+node.Addr+"?cacert="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
 	r := newRequest("k", owner())
 	mustAcquire(t, s, r)
 	c.Replace(t)
@@ -98,7 +98,7 @@ func TestClientCertificateIdentifiesUser(t *testing.T) {
 	c := testserver.NewCertificates(t)
 	nodes := cluster(t, testserver.EtcdTLS(c.CA, c.Server.Cert, c.Server.Key), testserver.EtcdFlags("--bcrypt-cost=4"))
 	guard(t, clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), TLS: clientTLS(t, c)}), "client", "")
-	acceptance.Everyday(t, func() quorum.Store {
+	acceptance.BasicOperations(t, func() quorum.Store {
 		return store(t, clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), TLS: clientTLS(t, c)}))
 	})
 }
@@ -155,11 +155,11 @@ func TestWatchStartsAfterAuthTokenOfStreamExpires(t *testing.T) {
 // The user has only the permissions that the package documentation lists.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	acceptance.Documented(t, "readwrite on the keys that begin with the prefix and a slash")
+	acceptance.WantDocumented(t, "readwrite on the keys that begin with the prefix and a slash")
 	nodes := cluster(t, testserver.EtcdFlags("--bcrypt-cost=4"))
 	guard(t, client(t, nodes...), "worker", password)
 	c := clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), Username: "worker", Password: password})
-	acceptance.Everyday(t, func() quorum.Store { return store(t, c) })
+	acceptance.BasicOperations(t, func() quorum.Store { return store(t, c) })
 }
 
 func TestNoSecretInErrors(t *testing.T) {

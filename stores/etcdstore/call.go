@@ -110,8 +110,8 @@ func (c *call) assume() (snap *snapshot, check func(actual *snapshot)) {
 	return snap, func(actual *snapshot) {
 		// A counter never decreases, and is deleted only after the step has passed it. This
 		// reveals a restored backup even if other writes have raised the revision again.
-		if actual.recordText == snap.recordText && actual.name.Counter < snap.name.Counter &&
-			(actual.name.Known || snap.name.Counter >= snap.record.Step<<core.StepBits) {
+		if actual.recordText == snap.recordText && actual.state.Counter < snap.state.Counter &&
+			(actual.state.Known || snap.state.Counter >= snap.record.Step<<core.StepBits) {
 			c.history.rewind(known, actual.revision)
 		}
 	}
@@ -368,7 +368,7 @@ func (c *call) remember(p *plan, l planLeases, reply *clientv3.TxnResponse) {
 			leaf = ""
 		}
 		c.leases.release(c.id, p.before.entries[leaf].lease)
-		if n := &p.name; p.count != "" && len(n.Votes)+len(n.Queue)+len(n.Tombs)+len(n.Forced) == 0 {
+		if n := &p.state; p.count != "" && len(n.Votes)+len(n.Queue)+len(n.Tombs)+len(n.Forced) == 0 {
 			c.predictor.released(p.req.Key, p.count)
 		}
 		c.released = cmp.Or(c.released, p)
@@ -398,7 +398,7 @@ func (p *plan) recordAfter() recordState {
 // at which they were read, so that a release notices every waiter that has joined since.
 func (p *plan) after(l lease, revision int64) *snapshot {
 	after := *p.before
-	after.source, after.recordState, after.name, after.held = remembered, p.recordAfter(), p.name, true
+	after.source, after.recordState, after.state, after.held = remembered, p.recordAfter(), p.state, true
 	after.entries = make(map[string]entry, 3)
 	id := p.req.Owner.ID
 	leaves := []string{voteLeaf, countLeaf, queueLeaf, voteLeafOf(id, core.Shared), tombLeafOf(id)}
@@ -426,6 +426,6 @@ func (p *plan) after(l lease, revision int64) *snapshot {
 	if p.count != "" {
 		after.entries[countLeaf] = entry{revision: revision, text: p.count}
 	}
-	after.name.Votes = []model.Vote{*p.vote}
+	after.state.Votes = []model.Vote{*p.vote}
 	return &after
 }

@@ -164,7 +164,7 @@ type differential struct {
 	random     *rand.Rand
 	contenders int
 	record     model.Record
-	name       model.Name
+	name       model.KeyState
 	owners     []quorum.Request
 	sent       int64
 }

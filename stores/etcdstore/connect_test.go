@@ -29,9 +29,9 @@ func TestSlowConnectionIsNotContention(t *testing.T) {
 	if err := open(node.Addr).Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	acceptance.Cold{
+	acceptance.ColdStart{
 		Open: func(options ...quorum.Option) *quorum.Locker { return open(p.Addr, options...) },
-		Slow: p.Cold, Keeps: true,
+		Slow: p.DelayFirstResponse, ReusesLateConn: true,
 	}.Run(t)
 }
 
@@ -40,9 +40,9 @@ func TestRecoversFromSilentlyDroppedConnection(t *testing.T) {
 	t.Parallel()
 	node := testserver.Etcd(t)
 	p := testserver.NewProxy(t, node.Addr)
-	acceptance.Cut{
+	acceptance.DroppedConnections{
 		Store:  store(t, clientOf(t, clientv3.Config{Endpoints: []string{p.Addr}})),
-		Forget: p.Forget, Other: store(t, client(t, node)),
+		Forget: p.DropExisting, Other: store(t, client(t, node)),
 	}.Run(t)
 }
 

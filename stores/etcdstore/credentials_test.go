@@ -14,7 +14,7 @@ func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 	t.Parallel()
 	node, c := guarded(t)
 	declareNew(t, store(t, c))
-	s, rotate := acceptance.Rotating(t, etcdstore.Opener(), "etcd://worker:"+password+"@"+node.Addr)
+	s, rotate := acceptance.OpenRotatable(t, etcdstore.Opener(), "etcd://worker:"+password+"@"+node.Addr)
 	r, ctx := newRequest("k", owner()), t.Context()
 	mustAcquire(t, s, r)
 	rotate("etcd://successor:new@" + node.Addr)

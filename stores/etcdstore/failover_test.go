@@ -38,7 +38,7 @@ func leaderFirst(t *testing.T, nodes []*testserver.EtcdNode) []*testserver.EtcdN
 func TestFailoverDoesNotStrandClients(t *testing.T) {
 	clients := map[string]func(*testing.T, string) quorum.Store{
 		"DSN client": func(t *testing.T, addr string) quorum.Store {
-			return acceptance.Opened(t, etcdstore.Opener(), "etcd://"+addr)
+			return acceptance.MustOpen(t, etcdstore.Opener(), "etcd://"+addr)
 		},
 		"user client": func(t *testing.T, addr string) quorum.Store {
 			return store(t, clientOf(t, clientv3.Config{Endpoints: strings.Split(addr, ",")}))

@@ -150,9 +150,9 @@ func parseCounter(value []byte) (c counter, err error) {
 }
 
 // A tombstone holds the latest attempt that it rejects.
-func formatTomb(t model.Tomb) string { return fmt.Sprintf("%s %d", version, t.Attempt) }
+func formatTombstone(t model.Tombstone) string { return fmt.Sprintf("%s %d", version, t.Attempt) }
 
-func parseTomb(value []byte) (uint32, error) {
+func parseTombstone(value []byte) (uint32, error) {
 	f := fieldsOf(value)
 	n := f.number(10, 64)
 	return uint32(n), f.err
@@ -169,16 +169,16 @@ func parseForced(value []byte) (string, error) {
 // The record holds the voting state, whether it was lost, the step, the time of the step's last
 // change, the base, the quarantine's lease and the fingerprints of the accepted configurations.
 func formatRecord(r *model.Record, quarantine int64) string {
-	standing := "votes"
+	votingState := "votes"
 	if r.Standing == model.Quarantined {
-		standing = "quarantined"
+		votingState = "quarantined"
 	}
 	var sets []string
 	for _, set := range r.Serves[:r.Serving] {
 		sets = append(sets, fmt.Sprintf("%016x", set))
 	}
 	return fmt.Sprintf("%s %s %c %d %d %d %x %s",
-		version, standing, flag(r.Lost), r.Step, r.Moved, r.Base, quarantine, strings.Join(sets, ","))
+		version, votingState, flag(r.Lost), r.Step, r.Moved, r.Base, quarantine, strings.Join(sets, ","))
 }
 
 func parseRecord(value []byte) (r model.Record, quarantine int64, err error) {

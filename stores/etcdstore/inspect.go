@@ -41,19 +41,19 @@ func (s *Store) inspect(ctx context.Context, r *quorum.Request) (quorum.State, e
 	}
 	if !snap.record.Admits(uint64(r.Set)) {
 		served := snap.record.Sets()
-		return quorum.State{}, modelstore.Refusal(&core.Answer{Outcome: core.Mismatch, Sets: served, Reason: "it serves " + served.String()}, snap.server)
+		return quorum.State{}, modelstore.Refusal(&core.Response{Outcome: core.Mismatch, Sets: served, Reason: "it serves " + served.String()}, snap.server)
 	}
 	state := quorum.State{
-		Counter:    snap.name.Counter,
+		Counter:    snap.state.Counter,
 		Quarantine: snap.record.Standing != model.Voting || s.history.checkpoint().lost,
 		Server:     snap.server,
 	}
-	snap.name.Queue = snap.waiters.Entries(0, nil)
-	modelstore.AddWaiting(&state, &snap.name)
+	snap.state.Queue = snap.waiters.Entries(0, nil)
+	modelstore.AddWaiting(&state, &snap.state)
 	s.loadAdvice()
-	left := make([]time.Duration, len(snap.name.Votes))
+	left := make([]time.Duration, len(snap.state.Votes))
 	group, all := errgroup.WithContext(ctx)
-	for i, v := range snap.name.Votes {
+	for i, v := range snap.state.Votes {
 		group.Go(func() (err error) {
 			left[i], err = s.timeLeft(all, snap.entries[voteLeafOf(v.Owner.ID, v.Mode)])
 			return err
@@ -62,7 +62,7 @@ func (s *Store) inspect(ctx context.Context, r *quorum.Request) (quorum.State, e
 	if err := group.Wait(); err != nil {
 		return quorum.State{}, explain(err)
 	}
-	for i, v := range snap.name.Votes {
+	for i, v := range snap.state.Votes {
 		if left[i] <= 0 {
 			continue // expired, and not yet deleted
 		}

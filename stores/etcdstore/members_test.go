@@ -58,7 +58,7 @@ func TestIsolatedFollowerFailsNoRequest(t *testing.T) {
 	})
 	for i := range 5 {
 		useLock(t, running, "k")
-		useLock(t, acceptance.Opened(t, etcdstore.Opener(), dsn), fmt.Sprint("new client ", i))
+		useLock(t, acceptance.MustOpen(t, etcdstore.Opener(), dsn), fmt.Sprint("new client ", i))
 
 		reader := newRequest("shared", owner())
 		reader.Mode = quorum.ModeShared

@@ -50,7 +50,7 @@ func (c *call) mustAnnounce(p *plan) bool {
 func (c *call) announceMove(ctx context.Context, p *plan) (*snapshot, error) {
 	leaf, reads := p.oldGuard(), c.reads(p.req.Key)
 	guard := p.before.entries[leaf]
-	n := &p.name
+	n := &p.state
 	text := cmp.Or(guard.text, counter{n.Counter, n.Writer, n.Last, true}.format()) // the counter may have been deleted manually
 	put := clientv3.OpPut(c.lockPrefix(p.req.Key)+leaf, text, clientv3.WithLease(guard.lease))
 	reply, err := c.transactRepeatedly(ctx, txn{compares: c.compares(p), then: append([]clientv3.Op{put}, reads...), otherwise: reads})
@@ -71,7 +71,7 @@ func (c *call) cancelMoves(p *plan) {
 	leaf := guardOf(c.id.id, p.vote.Mode)
 	guard, own := p.before.entries[leaf], c.leases.ownVote(c.id)
 	switch {
-	case !p.writesVote && own != nil && own.entries[leaf].revision == guard.revision && own.name.Votes[0].Mode == p.vote.Mode:
+	case !p.writesVote && own != nil && own.entries[leaf].revision == guard.revision && own.state.Votes[0].Mode == p.vote.Mode:
 	case leaf == countLeaf:
 		p.count = cmp.Or(p.count, guard.text)
 	default:

@@ -18,7 +18,7 @@ import (
 )
 
 func TestDefaultStoreNames(t *testing.T) {
-	acceptance.Names(t, etcdstore.Opener(), map[string]string{
+	acceptance.WantStoreNames(t, etcdstore.Opener(), map[string]string{
 		"etcd://h":                                    "etcd://h:2379",
 		"etcd://h/":                                   "etcd://h:2379",
 		"etcd://h:1?prefix=quorum":                    "etcd://h:1",
@@ -138,7 +138,7 @@ func TestDocumentedLimits(t *testing.T) {
 	if l != want {
 		t.Errorf("Limits = %+v, want %+v", l, want)
 	}
-	acceptance.Documented(t,
+	acceptance.WantDocumented(t,
 		"TTLs are rounded up to whole seconds",
 		"free up to a second after its TTL",                            // TestLockOfKilledHolderExpires
 		"Extend and Release normally take one",                         // TestRoundTrips

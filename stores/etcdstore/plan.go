@@ -15,8 +15,8 @@ import (
 type plan struct {
 	req      core.Request
 	before   *snapshot
-	response core.Answer
-	name     model.Name // after the decision
+	response core.Response
+	state    model.KeyState // after the decision
 
 	record           *model.Record // the record to write, or nil if unchanged
 	quarantineBegins bool          // a new quarantine needs a separate lease
@@ -45,7 +45,7 @@ type mark struct{ leaf, text string }
 // decide applies the model to a snapshot and determines what to write. dataLost is set if data
 // loss was detected. ages holds how long this client has seen each queue entry unchanged.
 func decide(snap *snapshot, req core.Request, now model.Time, dataLost bool, ages map[string]time.Duration) *plan {
-	p := &plan{req: req, before: snap, name: snap.name.Clone()}
+	p := &plan{req: req, before: snap, state: snap.state.Clone()}
 	rec := snap.record
 	if dataLost && rec.Standing != model.Missing {
 		rec.Standing = model.Doubtful
@@ -58,7 +58,7 @@ func decide(snap *snapshot, req core.Request, now model.Time, dataLost bool, age
 	}
 	p.setEnds(now)
 	p.readQueue(now, ages)
-	p.response = apply(&rec, &p.name, p.req, now)
+	p.response = apply(&rec, &p.state, p.req, now)
 	rec.End = 0
 	if p.response.Outcome == core.Undelivered || rec.Standing == model.Missing {
 		return p
@@ -95,7 +95,7 @@ func modelQuarantine(rec *model.Record, lease int64, name string) string {
 // whereas etcd deletes expired keys, so every key that exists is valid. Counters never expire in
 // the model; a [sweeper] deletes them.
 func (p *plan) setEnds(now model.Time) {
-	n := &p.name
+	n := &p.state
 	for i := range n.Votes {
 		_, leaf := p.before.vote(n.Votes[i].Owner.ID)
 		n.Votes[i].Until = now.Add(time.Duration(p.before.entries[leaf].seconds) * time.Second)
@@ -111,7 +111,7 @@ func (p *plan) setEnds(now model.Time) {
 
 // planVotes determines the changes to the votes and the counter.
 func (p *plan) planVotes() {
-	n, id := &p.name, p.req.Owner.ID
+	n, id := &p.state, p.req.Owner.ID
 	if p.vote = findVote(n.Votes, id); p.grantsVote() {
 		p.leaf = voteLeafOf(id, p.vote.Mode)
 		_, oldLeaf := p.before.vote(id)
@@ -122,7 +122,7 @@ func (p *plan) planVotes() {
 		}
 		p.writesVote = p.lease == 0 || oldLeaf != p.leaf || formatVote(*p.vote, p.seconds) != old.text
 	}
-	for _, before := range p.before.name.Votes {
+	for _, before := range p.before.state.Votes {
 		leaf := voteLeafOf(before.Owner.ID, before.Mode)
 		after := findVote(n.Votes, before.Owner.ID)
 		if (after == nil || after.Mode != before.Mode) && !(p.writesVote && leaf == p.leaf) {
@@ -137,12 +137,12 @@ func (p *plan) planVotes() {
 
 // planMarks determines which tombstones and forced takeovers to write.
 func (p *plan) planMarks() {
-	for _, t := range p.name.Tombs {
+	for _, t := range p.state.Tombs {
 		if t.ID == p.req.Owner.ID && p.req.Entomb {
-			p.marks = append(p.marks, mark{tombLeafOf(t.ID), formatTomb(t)})
+			p.marks = append(p.marks, mark{tombLeafOf(t.ID), formatTombstone(t)})
 		}
 	}
-	for _, f := range p.name.Forced {
+	for _, f := range p.state.Forced {
 		text := formatForced(f)
 		if leaf := forcedLeafOf(f.ID); p.before.entries[leaf].text != text {
 			p.marks = append(p.marks, mark{leaf, text})

@@ -55,7 +55,7 @@ func (m *predictor) predict(name string) (prediction, *snapshot) {
 	snap := &snapshot{recordState: *record, source: predicted, uncontended: true}
 	if p.count != "" {
 		c, _ := parseCounter([]byte(p.count)) // this client formatted it
-		snap.entries, snap.name.Known = map[string]entry{countLeaf: {text: p.count}}, true
+		snap.entries, snap.state.Known = map[string]entry{countLeaf: {text: p.count}}, true
 		snap.finish(c)
 	}
 	return p, snap
@@ -108,7 +108,7 @@ func (s *Store) announcedTurn(r *core.Request) *snapshot {
 		return nil
 	}
 	c := counter{token: token, exclusive: true, last: core.PreviousReleased}
-	snap.entries[countLeaf], snap.name.Known = entry{text: c.format()}, true
+	snap.entries[countLeaf], snap.state.Known = entry{text: c.format()}, true
 	snap.finish(c)
 	return snap
 }

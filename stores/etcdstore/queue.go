@@ -33,7 +33,7 @@ const maxWaiterWrites = 40
 // readQueue passes the stored queue to the model. A new waiter gets a ticket above all others, so
 // that waiters are served in arrival order regardless of their clocks.
 func (p *plan) readQueue(now model.Time, ages map[string]time.Duration) {
-	p.name.Queue = p.before.waiters.Entries(now, ages)
+	p.state.Queue = p.before.waiters.Entries(now, ages)
 	if last := p.before.waiters.Last(p.req.Owner.ID); last > 0 && p.req.Wait.Queued() && p.req.Ticket == 0 {
 		p.req.Ticket = max(int64(now), last+1)
 	}
@@ -41,11 +41,11 @@ func (p *plan) readQueue(now model.Time, ages map[string]time.Duration) {
 
 // planQueue determines which waiters have changed.
 func (p *plan) planQueue(rec *model.Record, ages map[string]time.Duration) {
-	var ask *waitlist.Ask
+	var ask *waitlist.Request
 	if p.req.Verb == core.Acquire && p.req.Wait.Queued() {
-		ask = &waitlist.Ask{Owner: p.req.Owner, Keep: p.req.Keep}
+		ask = &waitlist.Request{Owner: p.req.Owner, Keep: p.req.Keep}
 	}
-	p.waiters = p.before.waiters.After(rec, &p.name, ask)
+	p.waiters = p.before.waiters.After(rec, &p.state, ask)
 	p.waiters.Refresh(p.before.waiters, ages)
 	shared, _ := waitlist.Parse(p.before.entries[queueLeaf].text) // [snapshot.add] has checked it
 	p.queue = p.waiters.Without(func(id [16]byte) bool { return !shared.Has(id) }).String()

@@ -15,7 +15,7 @@ import (
 )
 
 func TestConcurrentReconnectsKeepEndpointsOfSharedClient(t *testing.T) {
-	want := []string{testserver.Closed(t), "http://" + testserver.Closed(t)}
+	want := []string{testserver.RefusingAddr(t), "http://" + testserver.RefusingAddr(t)}
 	c := clientOf(t, clientv3.Config{Endpoints: want})
 	c.ActiveConnection().Connect()
 	var all sync.WaitGroup

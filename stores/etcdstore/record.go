@@ -39,7 +39,7 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
 	r.Key = ""
 	req := modelstore.Request(core.Raise, &r)
-	req.Raise = core.RaiseOrder(o)
+	req.Raise = core.RaiseRequest(o)
 	if _, err := s.run(ctx, req); err != nil {
 		return s.member.Wrap(request.Raise, "", err)
 	}
@@ -68,7 +68,7 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 	}
 	r.Key = ""
 	req := modelstore.Request(core.Serve, &r)
-	req.Serve = &core.ServeOrder{From: setsOf(from), To: setsOf(to)}
+	req.Serve = &core.ServeRequest{From: setsOf(from), To: setsOf(to)}
 	if _, err := s.run(ctx, req); err != nil {
 		return s.member.Wrap(request.Serve, "", err)
 	}
@@ -170,7 +170,7 @@ func follow(r *model.Record, now model.Time) {
 
 // apply runs the model. The model would advance the step by the store's clock, which etcd lacks.
 // Here the step advances only through follow, or when a counter outgrows it.
-func apply(rec *model.Record, name *model.Name, req core.Request, now model.Time) core.Answer {
+func apply(rec *model.Record, state *model.KeyState, req core.Request, now model.Time) core.Response {
 	if req.Verb != core.Release {
 		follow(rec, now)
 	}
@@ -181,13 +181,13 @@ func apply(rec *model.Record, name *model.Name, req core.Request, now model.Time
 		reading = model.Time((step + 1) * int64(core.StepPeriod/time.Microsecond)) // as far as this clock may move it
 		rec.Moved = reading
 	}
-	a := model.Apply(rec, name, req, reading)
+	a := model.Apply(rec, state, req, reading)
 	a.Step.Clock = min(a.Step.Clock, (step+1)<<core.StepBits) // as far as follow trusted this clock
 	switch {
 	case rec.Step == step:
 		rec.Moved = moved
 	case req.Verb == core.Acquire || req.Verb == core.Extend: // a counter outgrew the step
-		rec.Step, rec.Moved = max(step, name.Counter>>core.StepBits), now
+		rec.Step, rec.Moved = max(step, state.Counter>>core.StepBits), now
 	}
 	return a
 }

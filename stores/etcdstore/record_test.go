@@ -41,7 +41,7 @@ func TestHighWaterMarkFollowsClocks(t *testing.T) {
 func TestWrongClockDoesNotRaiseHighWaterMark(t *testing.T) {
 	const g = 1_000_000
 	rec := model.Record{Standing: model.Voting, Step: g, Serving: 1, Serves: [2]uint64{1}}
-	name := model.Name{}
+	name := model.KeyState{}
 	far := model.Time((g + 1<<20) * int64(core.StepPeriod/time.Microsecond))
 	for i := range uint32(1000) {
 		apply(&rec, &name, core.Request{
@@ -52,7 +52,7 @@ func TestWrongClockDoesNotRaiseHighWaterMark(t *testing.T) {
 		t.Errorf("1,000 requests advanced the step by %d", rec.Step-g)
 	}
 	rec.Standing = model.Quarantined
-	o := core.RaiseOrder{Quarantine: rec.Quarantine(), Alone: true}
+	o := core.RaiseRequest{Quarantine: rec.Quarantine(), Alone: true}
 	if a := apply(&rec, nil, core.Request{Verb: core.Raise, MaxTTL: time.Second, Set: 1, Raise: o}, far); a.Outcome != core.Granted {
 		t.Fatalf("Raise = %+v, want granted", a)
 	}

@@ -22,7 +22,7 @@ type snapshot struct {
 	recordState
 	source   source
 	revision int64 // at which the keys of other owners were read; 0 if predicted
-	name     model.Name
+	state    model.KeyState
 	held     bool             // according to the counter
 	waiters  waitlist.List    // from all keys, in order
 	entries  map[string]entry // by key, without the lock's prefix
@@ -128,7 +128,7 @@ func unreadable(kv *mvccpb.KeyValue, err error) error {
 // add parses one key of the lock into the snapshot.
 func (s *snapshot) add(leaf string, kv *mvccpb.KeyValue, c *counter) (err error) {
 	e := entry{revision: kv.ModRevision, lease: clientv3.LeaseID(kv.Lease), text: string(kv.Value)}
-	n := &s.name
+	n := &s.state
 	kind, id, _ := strings.Cut(leaf, "/")
 	switch kind {
 	case countLeaf:
@@ -148,11 +148,11 @@ func (s *snapshot) add(leaf string, kv *mvccpb.KeyValue, c *counter) (err error)
 		}
 		s.waiters = append(s.waiters, waiters...)
 	case "tomb":
-		tomb := model.Tomb{}
-		if tomb.ID, err = parseID(id); err == nil {
-			tomb.Attempt, err = parseTomb(kv.Value)
+		tombstone := model.Tombstone{}
+		if tombstone.ID, err = parseID(id); err == nil {
+			tombstone.Attempt, err = parseTombstone(kv.Value)
 		}
-		n.Tombs = append(n.Tombs, tomb)
+		n.Tombs = append(n.Tombs, tombstone)
 	case "forced":
 		forced := model.Forced{}
 		if forced.ID, err = parseID(id); err == nil {
@@ -167,7 +167,7 @@ func (s *snapshot) add(leaf string, kv *mvccpb.KeyValue, c *counter) (err error)
 // finish sorts the snapshot and applies the counter. If the counter marks the lock as held but
 // there is no vote, the last holder's lease has expired.
 func (s *snapshot) finish(c counter) {
-	n := &s.name
+	n := &s.state
 	s.waiters.Sort()
 	slices.SortFunc(n.Votes, func(a, b model.Vote) int { return slices.Compare(a.Owner.ID[:], b.Owner.ID[:]) })
 	n.Counter, n.Writer, n.Last, s.held = c.token, c.exclusive, c.last, c.held
@@ -178,7 +178,7 @@ func (s *snapshot) finish(c counter) {
 
 // vote returns an owner's vote from any attempt and its key, or nil if there is none.
 func (s *snapshot) vote(id core.ID) (vote *model.Vote, leaf string) {
-	if v := findVote(s.name.Votes, id); v != nil {
+	if v := findVote(s.state.Votes, id); v != nil {
 		return v, voteLeafOf(id, v.Mode)
 	}
 	return nil, ""

@@ -35,7 +35,7 @@ type Store struct {
 
 	leases    leases
 	queues    queues
-	texts     modelstore.Texts[valueVersion]
+	texts     modelstore.ValueCache[valueVersion]
 	history   history
 	predictor predictor
 	batcher   batch.Batcher[txn, *clientv3.TxnResponse]

@@ -58,7 +58,7 @@ func (c *call) accountForStrays(p *plan) {
 // counter does not say whose vote expired, so only a writer without a successor can know.
 func (p *plan) expiredIn(later *snapshot) bool {
 	vote, _ := p.before.vote(p.req.Owner.ID)
-	return vote != nil && vote.Mode == core.Exclusive && later.name.Last == core.PreviousExpired && later.name.Counter == vote.Token
+	return vote != nil && vote.Mode == core.Exclusive && later.state.Last == core.PreviousExpired && later.state.Counter == vote.Token
 }
 
 // wroteRecord reports whether a request that concerns only the record failed its compares because the

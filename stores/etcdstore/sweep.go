@@ -157,7 +157,7 @@ func (s *Store) awaitSweeps(ctx context.Context, grace time.Duration) {
 func (s *Store) sweepAfter(p *plan) {
 	before := p.before
 	advanced := p.record != nil && before.recordText != "" && p.record.Step > before.record.Step
-	added := p.count != "" && !before.name.Known
+	added := p.count != "" && !before.state.Known
 	if advanced || added && s.counterSweeper.completed.Load() != before.record.Step {
 		s.counterSweeper.start()
 	}

@@ -16,7 +16,7 @@ var _ quorum.ValueStore = (*Store)(nil)
 // valueVersion holds the revisions of the record and the value, which a write compares.
 type valueVersion struct{ record, text int64 }
 
-type storedValue = modelstore.Text[valueVersion]
+type storedValue = modelstore.ValueSnapshot[valueVersion]
 
 // SwapValue implements [quorum.ValueStore].
 func (s *Store) SwapValue(ctx context.Context, r quorum.Request, old, put string) (now string, complete bool, err error) {
@@ -93,15 +93,15 @@ func (s *Store) valuesFrom(ctx context.Context, from string, options ...clientv3
 	return s.get(ctx, s.valuesPrefix()+from, append(options, end)...)
 }
 
-// valueServer adapts a Store for [modelstore.Texts].
+// valueServer adapts a Store for [modelstore.ValueCache].
 type valueServer struct{ *Store }
 
-// ReadText implements [modelstore.TextServer].
+// ReadText implements [modelstore.ValueServer].
 func (s valueServer) ReadText(ctx context.Context, name string) (*storedValue, error) {
 	return s.transactValue(ctx, name, txn{then: s.valueReads(name)})
 }
 
-// WriteText implements [modelstore.TextServer].
+// WriteText implements [modelstore.ValueServer].
 func (s valueServer) WriteText(ctx context.Context, name string, before *storedValue, text string, end int64) (*storedValue, error) {
 	key := s.valueKey(name)
 	return s.transactValue(ctx, name, txn{
@@ -145,5 +145,5 @@ func (s *Store) transactValue(ctx context.Context, name string, t txn) (*storedV
 	return found, nil
 }
 
-// CleanTexts implements [modelstore.TextServer].
+// CleanTexts implements [modelstore.ValueServer].
 func (s valueServer) CleanTexts() { s.valueSweeper.start() }

@@ -14,7 +14,7 @@ func TestValuesExpire(t *testing.T) {
 	s, clock := store(t, client(t, cluster(t)...)), &manualClock{}
 	etcdstore.SetClock(s, clock.now)
 	declareNew(t, s)
-	acceptance.TextsEnd{
+	acceptance.ValueExpiry{
 		Store:   s,
 		Request: func(key string) quorum.Request { return newRequest(key, owner()) },
 		Advance: clock.advance,

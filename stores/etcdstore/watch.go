@@ -401,7 +401,7 @@ func (s *Store) updateScope(p *plan) {
 		var next scope
 		if predecessor, ok := p.predecessor(); ok && len(l.waiters) == 1 && l.watches == 1 {
 			next = scope{waiter: id, predecessor: predecessor}
-			for _, v := range p.name.Votes {
+			for _, v := range p.state.Votes {
 				if s.leases.ownVote(voteID{p.req.Key, v.Owner.ID}) != nil {
 					next.holder = v.Owner.ID
 				}

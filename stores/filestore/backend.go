@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
-type decide = func(rec *model.Record, name *model.Name, now model.Time)
+type decide = func(rec *model.Record, state *model.KeyState, now model.Time)
 
 // Update implements modelstore.Backend. It calls f with the record and a key's state, and writes
 // what f changed.
@@ -62,7 +62,7 @@ type update struct {
 	name          *storedName // nil if the call concerns only the record
 }
 
-func (r *update) model() *model.Name {
+func (r *update) model() *model.KeyState {
 	if r.name == nil {
 		return nil
 	}

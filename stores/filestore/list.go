@@ -64,7 +64,7 @@ func (d *directory) visitPage(ctx context.Context, next int, visit func(*storedN
 			return 0, err
 		}
 		for _, e := range entries {
-			if life, ours := epochOf(e.Name()); !ours || life != record.Life {
+			if epoch, ours := epochOf(e.Name()); !ours || epoch != record.Life {
 				continue // locks of earlier epochs have expired
 			}
 			n, err := d.readName(shard + "/" + e.Name())

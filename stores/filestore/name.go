@@ -26,7 +26,7 @@ import (
 // storedName is a key's state and its location.
 type storedName struct {
 	Key  string
-	Name model.Name
+	Name model.KeyState
 
 	path         string   // of its file in the current epoch, relative to the directory
 	previousPath string   // of the previous epoch's file, if Name was read from there
@@ -35,17 +35,17 @@ type storedName struct {
 	value        []byte   // the value in the file
 }
 
-func fileOf(key string, life model.Time) string {
+func fileOf(key string, epoch model.Time) string {
 	sum := sha256.Sum256([]byte(key))
 	hash := hex.EncodeToString(sum[:])
-	return hash[:2] + "/" + hash[2:] + "." + strconv.FormatInt(int64(life), 10)
+	return hash[:2] + "/" + hash[2:] + "." + strconv.FormatInt(int64(epoch), 10)
 }
 
 // epochOf returns the epoch of a file, or false if it is not a key file.
 func epochOf(base string) (model.Time, bool) {
 	hash, suffix, _ := strings.Cut(base, ".")
-	life, err := strconv.ParseInt(suffix, 10, 64)
-	return model.Time(life), err == nil && len(hash) == 2*sha256.Size-2 && isHex(hash)
+	epoch, err := strconv.ParseInt(suffix, 10, 64)
+	return model.Time(epoch), err == nil && len(hash) == 2*sha256.Size-2 && isHex(hash)
 }
 
 func isHex(s string) bool { return strings.Trim(s, "0123456789abcdef") == "" }

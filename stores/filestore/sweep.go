@@ -70,12 +70,12 @@ func (d *directory) sweepFiles(r *update, most int) {
 // sweepFile removes a file if it is idle. The record in r is already durable, and its step ensures
 // that the key's next token is higher than its last.
 func (d *directory) sweepFile(r *update, shard, base string) {
-	life, ours := epochOf(base)
+	epoch, ours := epochOf(base)
 	file := shard + "/" + base
 	switch {
-	case !ours, life == r.after.Before && r.now < r.after.Life.Add(previousEpochRetention):
+	case !ours, epoch == r.after.Before && r.now < r.after.Life.Add(previousEpochRetention):
 		return
-	case life == r.after.Life:
+	case epoch == r.after.Life:
 		n, err := d.readName(file)
 		if err != nil {
 			return

@@ -56,7 +56,7 @@ func TestDeniedClientIsNotContention(t *testing.T) {
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
 	node := testserver.Leases(t, testserver.LeasesRole(documentedRole(t)))
-	acceptance.Everyday(t, func() quorum.Store { return open(t, node.Kubeconfig(node.User)) })
+	acceptance.BasicOperations(t, func() quorum.Store { return open(t, node.Kubeconfig(node.User)) })
 }
 
 func wantNoSecrets(t *testing.T, err error, secrets ...string) {
@@ -178,7 +178,7 @@ current-context: test
 		}
 		return "kube://" + namespace + "?name=a&kubeconfig=" + path
 	}
-	acceptance.Secured{
+	acceptance.MutualTLS{
 		Opener: kubestore.Opener(),
 		Good:   dsn("https", c.CA, c.Client),
 		Bad: map[string]string{

@@ -28,7 +28,7 @@ type call struct {
 }
 
 // decision applies the model to the state that was read.
-type decision = func(rec *model.Record, name *model.Name, now model.Time)
+type decision = func(rec *model.Record, state *model.KeyState, now model.Time)
 
 // View implements [modelstore.Backend].
 func (c *call) View(ctx context.Context, key string, decide decision) error {
@@ -43,8 +43,8 @@ func (c *call) View(ctx context.Context, key string, decide decision) error {
 	if err != nil {
 		return c.Fail(err)
 	}
-	name := snap.modelName("", now)
-	decide(&rec, &name, now)
+	state := snap.modelName("", now)
+	decide(&rec, &state, now)
 	return nil
 }
 

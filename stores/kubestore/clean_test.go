@@ -85,7 +85,7 @@ func TestTokensIncreaseDuringCleanup(t *testing.T) {
 	for _, s := range []*kubestore.Store{s, other} {
 		s.SetWall(func() time.Time { mu.Lock(); defer mu.Unlock(); return now })
 	}
-	acceptance.Cleaned{
+	acceptance.CounterCleanup{
 		Clients: []quorum.Store{s, other}, Workers: 10, Rounds: 8,
 		Request: func(_, round int) quorum.Request { return voteRequest(fmt.Sprint("name ", round%3), owner()) },
 		Clean: func(t *testing.T) (int, error) {

@@ -50,7 +50,7 @@ func TestDocumentedLimits(t *testing.T) {
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
 	}
-	acceptance.Documented(t,
+	acceptance.WantDocumented(t,
 		fmt.Sprintf("TTLs are exact, from %.0f s", want.MinTTL.Seconds()),
 		"after its TTL for a client that has watched it all the time, and after up to twice that for one that came later",                                // TestVoteExpiresByObserverClock
 		"Acquire takes three round trips, and one when it is rejected. Extend takes two, and Release one. The first Acquire of a new key takes two more", // TestRoundTrips

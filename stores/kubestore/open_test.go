@@ -34,7 +34,7 @@ current-context: here
 
 func TestDefaultNamesDistinguishKeyspaces(t *testing.T) {
 	file := "kubeconfig=" + kubeconfig(t)
-	acceptance.Names(t, kubestore.Opener(), map[string]string{
+	acceptance.WantStoreNames(t, kubestore.Opener(), map[string]string{
 		"kube://locks?" + file:                               "kube://locks",
 		"kube://locks/?" + file + "&prefix=quorum":           "kube://locks",
 		"kube://locks?" + file + "&context=there":            "kube://locks?context=there",

@@ -28,28 +28,28 @@ func (c *call) plan(snap *snapshot, key string, decide decision) (*plan, error) 
 	if snap.recordLease == nil || snap.rolledBack { // the beat names the new quarantine
 		rec.Run = beat
 	}
-	standing, end := rec.Standing, rec.End
+	votingState, end := rec.Standing, rec.End
 	p := &plan{before: snap}
 	if key == "" {
 		decide(&rec, nil, now)
 	} else {
-		name := snap.modelName(c.Request.Owner.Hex(), now)
-		before := encodeName(&name)
-		decide(&rec, &name, now)
-		if !name.Known { // the model drops idle counters; here they stay until [Store.Clean] deletes the Lease
-			name.Known, name.Writer, name.Counter = snap.hasCount, snap.count.Writer, snap.count.Number
+		state := snap.modelName(c.Request.Owner.Hex(), now)
+		before := encodeName(&state)
+		decide(&rec, &state, now)
+		if !state.Known { // the model drops idle counters; here they stay until [Store.Clean] deletes the Lease
+			state.Known, state.Writer, state.Counter = snap.hasCount, snap.count.Writer, snap.count.Number
 		}
-		if !bytes.Equal(before, encodeName(&name)) {
-			p.after = snap.changed(&name, c.Request.Owner.Hex(), now)
+		if !bytes.Equal(before, encodeName(&state)) {
+			p.after = snap.changed(&state, c.Request.Owner.Hex(), now)
 		}
 	}
-	begins := rec.Standing == model.Quarantined && (standing != model.Quarantined || end != rec.End)
+	begins := rec.Standing == model.Quarantined && (votingState != model.Quarantined || end != rec.End)
 	p.record = c.planRecord(snap, &rec, begins, beat, now)
 	return p, nil
 }
 
 // encodeName encodes a name for comparison.
-func encodeName(n *model.Name) []byte {
+func encodeName(n *model.KeyState) []byte {
 	of := *n
 	of.Keep = 0                     // a hint, which does not justify a write
 	text, _ := of.AppendBinary(nil) // never fails
@@ -81,13 +81,13 @@ func (c *call) planRecord(snap *snapshot, rec *model.Record, begins bool, beat s
 }
 
 // changed returns the snapshot with the model's changes. owner is the ID of the requesting owner.
-func (s *snapshot) changed(name *model.Name, owner string, now model.Time) *snapshot {
+func (s *snapshot) changed(state *model.KeyState, owner string, now model.Time) *snapshot {
 	after := *s
-	after.count = countValue{Number: name.Counter, Writer: name.Writer, Keep: int64(name.Keep), Last: uint8(name.Last)}
-	after.hasCount = name.Known
+	after.count = countValue{Number: state.Counter, Writer: state.Writer, Keep: int64(state.Keep), Last: uint8(state.Last)}
+	after.hasCount = state.Known
 	after.votes, after.marks = nil, marksValue{}
-	for i := range name.Votes {
-		v := &name.Votes[i]
+	for i := range state.Votes {
+		v := &state.Votes[i]
 		value := voteValue{
 			Owner: modelstore.HexID(v.Owner.ID), Attempt: v.Owner.Attempt, Shared: v.Mode == core.Shared, Token: v.Token,
 			Since: int64(v.Since), Label: v.Label,
@@ -112,11 +112,11 @@ func (s *snapshot) changed(name *model.Name, owner string, now model.Time) *snap
 		m.expiring = s.renewed(m.expiring, now.Add(s.left[m.Beat]), end, now)
 		return m
 	}
-	for _, t := range name.Tombs {
+	for _, t := range state.Tombs {
 		m := markValue{Owner: modelstore.HexID(t.ID), Attempt: t.Attempt}
 		after.marks.Tombs = append(after.marks.Tombs, mark(s.marks.Tombs, m, t.Until))
 	}
-	for _, f := range name.Forced {
+	for _, f := range state.Forced {
 		m := markValue{Owner: modelstore.HexID(f.ID), Label: f.Label}
 		after.marks.Forced = append(after.marks.Forced, mark(s.marks.Forced, m, f.Until))
 	}

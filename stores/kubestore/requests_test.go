@@ -118,7 +118,7 @@ func TestDroppedConnectionsFailAtMostTwoCalls(t *testing.T) {
 	t.Parallel()
 	node := testserver.Leases(t)
 	p := testserver.NewProxy(t, node.Addr)
-	acceptance.Cut{Store: open(t, kubeconfigVia(t, node, p.Addr)), Forget: p.Forget, Other: open(t, node.Kubeconfig(node.Admin))}.Run(t)
+	acceptance.DroppedConnections{Store: open(t, kubeconfigVia(t, node, p.Addr)), Forget: p.DropExisting, Other: open(t, node.Kubeconfig(node.Admin))}.Run(t)
 }
 
 // kubeconfigVia returns a kubeconfig that reaches the node through a proxy at addr.

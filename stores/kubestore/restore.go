@@ -10,9 +10,9 @@ import (
 
 // The only evidence of an etcd restore is a resource version that is lower than one a client
 // has seen, and it disappears as further writes catch up. A client that finds such evidence
-// therefore remembers it until a quarantine has incremented the life of the record.
+// therefore remembers it until a quarantine has incremented the generation of the record.
 
-// lostIndex marks a life in the client's history during which the server lost data.
+// lostIndex marks a generation in the client's history during which the server lost data.
 const lostIndex = math.MaxUint64
 
 // checkPosition reports whether the server is behind a position that was known before the

@@ -66,7 +66,7 @@ func TestTenProcessesNeverOverlap(t *testing.T) {
 	if !acceptance.Worker() {
 		node := testserver.Leases(t)
 		soak.DSNs = namespaceDSNs(node.Kubeconfig(node.Admin))
-		soak.Trouble = func(entered func() int) {
+		soak.InjectFaults = func(entered func() int) {
 			acceptance.Poll(t, time.Minute, "a third of the work", func() bool { return entered() >= 12 })
 			node.Restart()
 		}

@@ -196,8 +196,8 @@ func (s *snapshot) modelRecord() model.Record {
 // The requesting owner's vote appears to expire immediately, so that the model promises no more
 // than the TTL that this call writes. Another client may have observed the vote for longer than
 // this one, and would take the lock over sooner.
-func (s *snapshot) modelName(owner string, now model.Time) model.Name {
-	n := model.Name{Known: s.hasCount, Writer: s.count.Writer, Counter: s.count.Number, Keep: model.Time(s.count.Keep)}
+func (s *snapshot) modelName(owner string, now model.Time) model.KeyState {
+	n := model.KeyState{Known: s.hasCount, Writer: s.count.Writer, Counter: s.count.Number, Keep: model.Time(s.count.Keep)}
 	if last := core.Previous(s.count.Last); last == core.PreviousReleased || last == core.PreviousExpired {
 		n.Last = last
 	}
@@ -215,7 +215,7 @@ func (s *snapshot) modelName(owner string, now model.Time) model.Name {
 		n.Votes = append(n.Votes, vote)
 	}
 	for _, t := range s.marks.Tombs {
-		n.Tombs = append(n.Tombs, model.Tomb{ID: modelstore.ParseID(t.Owner), Attempt: t.Attempt, Until: now.Add(s.left[t.Beat])})
+		n.Tombs = append(n.Tombs, model.Tombstone{ID: modelstore.ParseID(t.Owner), Attempt: t.Attempt, Until: now.Add(s.left[t.Beat])})
 	}
 	for _, f := range s.marks.Forced {
 		n.Forced = append(n.Forced, model.Forced{ID: modelstore.ParseID(f.Owner), Label: f.Label, Until: now.Add(s.left[f.Beat])})

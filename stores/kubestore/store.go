@@ -35,7 +35,7 @@ type Store struct {
 	history      modelstore.History
 	observed     observations
 	races        *modelstore.Races
-	texts        modelstore.Texts[*snapshot]
+	texts        modelstore.ValueCache[*snapshot]
 	cleaner      modelstore.Background
 	cleanedExtra atomic.Bool // cleanAfterNewKey has started its round
 	probing      sync.Mutex  // held while a watch probes the connection

@@ -15,7 +15,7 @@ import (
 
 var _ quorum.ValueStore = (*Store)(nil)
 
-type storedValue = modelstore.Text[*snapshot]
+type storedValue = modelstore.ValueSnapshot[*snapshot]
 
 // SwapValue implements [quorum.ValueStore].
 func (s *Store) SwapValue(ctx context.Context, r quorum.Request, old, put string) (now string, complete bool, err error) {
@@ -59,10 +59,10 @@ func (s *Store) ListValues(ctx context.Context, r quorum.Request, from string) (
 	return page, s.remote.Wrap(request.Value, "", err)
 }
 
-// valueServer adapts a Store to [modelstore.Texts].
+// valueServer adapts a Store to [modelstore.ValueCache].
 type valueServer struct{ *Store }
 
-// ReadText implements [modelstore.TextServer]. It uses a list request, which reports the server's
+// ReadText implements [modelstore.ValueServer]. It uses a list request, which reports the server's
 // current resource version even if the Lease does not exist.
 func (s valueServer) ReadText(ctx context.Context, name string) (*storedValue, error) {
 	for {
@@ -116,7 +116,7 @@ func (s valueServer) withRecord(ctx context.Context, lease *object, at, known mo
 	return found, nil
 }
 
-// WriteText implements [modelstore.TextServer].
+// WriteText implements [modelstore.ValueServer].
 func (s valueServer) WriteText(ctx context.Context, name string, before *storedValue, text string, end int64) (*storedValue, error) {
 	lease := &coordination.Lease{ObjectMeta: s.meta(valueName(s.prefix, name))}
 	lease.Labels[valuesLabel] = s.prefix
@@ -141,7 +141,7 @@ func sameLease(a, b *object) bool {
 	return a == nil && b == nil || a != nil && b != nil && a.version == b.version
 }
 
-// CleanTexts implements [modelstore.TextServer].
+// CleanTexts implements [modelstore.ValueServer].
 func (s valueServer) CleanTexts() { s.cleaner.Start(cleanLimit, s.cleanValues) }
 
 // cleanValues deletes expired values. It stops at the first error, because the next round retries.

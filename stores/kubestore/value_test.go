@@ -15,7 +15,7 @@ func TestValuesExpire(t *testing.T) {
 	s := store(t, client(t, testserver.Leases(t), nil))
 	x := newClocks(s)
 	declareNew(t, s)
-	acceptance.TextsEnd{
+	acceptance.ValueExpiry{
 		Store:   s,
 		Request: func(key string) quorum.Request { return voteRequest(key, owner()) },
 		Advance: func(d time.Duration) { x.wall = x.wall.Add(d) },

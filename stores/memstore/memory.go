@@ -35,10 +35,10 @@ type memory struct {
 
 // entry is a key's element in both the map and the sweep queue.
 type entry struct {
-	key  string
-	name model.Name
-	due  model.Time // when the sweep may drop it
-	next *entry
+	key   string
+	state model.KeyState
+	due   model.Time // when the sweep may drop it
+	next  *entry
 }
 
 const (
@@ -90,7 +90,7 @@ func (m *memory) restart(keep bool) {
 }
 
 // Update implements modelstore.Backend: f may change the record and a name.
-func (m *memory) Update(_ context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (m *memory) Update(_ context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.now()
@@ -102,8 +102,8 @@ func (m *memory) Update(_ context.Context, key string, f func(*model.Record, *mo
 	if !known {
 		e = &entry{}
 	}
-	f(&m.record, &e.name, now)
-	if !known && e.name.IdleAt() > now {
+	f(&m.record, &e.state, now)
+	if !known && e.state.IdleAt() > now {
 		e.key = strings.Clone(key) // avoids retaining a larger string that key is part of
 		m.names[e.key] = e
 		m.maxNames = max(m.maxNames, len(m.names))
@@ -114,21 +114,21 @@ func (m *memory) Update(_ context.Context, key string, f func(*model.Record, *mo
 }
 
 // View implements modelstore.Backend: f sees copies.
-func (m *memory) View(_ context.Context, key string, f func(*model.Record, *model.Name, model.Time)) error {
+func (m *memory) View(_ context.Context, key string, f func(*model.Record, *model.KeyState, model.Time)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	record, name := m.record, &model.Name{}
+	record, state := m.record, &model.KeyState{}
 	if e, known := m.names[key]; known {
-		*name = e.name.Clone()
+		*state = e.state.Clone()
 	}
-	f(&record, name, m.now())
+	f(&record, state, m.now())
 	return nil
 }
 
 // push appends an entry to the sweep queue. The queue is not ordered by due, so a key may be
 // dropped one TTL late, but it is cheaper than a heap.
 func (m *memory) push(e *entry, now model.Time) {
-	e.due, e.next = max(e.name.IdleAt(), now.Add(sweepAgain)), nil
+	e.due, e.next = max(e.state.IdleAt(), now.Add(sweepAgain)), nil
 	if m.oldest == nil {
 		m.oldest = e
 	} else {
@@ -146,7 +146,7 @@ func (m *memory) sweep(now model.Time) {
 		}
 		m.oldest = e.next
 		m.record.Advance(now)
-		if !e.name.Idle(&m.record, now) {
+		if !e.state.Idle(&m.record, now) {
 			m.push(e, now)
 			continue
 		}

@@ -81,7 +81,7 @@ func (s *Store) List(context.Context, quorum.Request, string) (quorum.Page, erro
 	defer m.mu.Unlock()
 	var page quorum.Page
 	for key, e := range m.names {
-		if len(e.name.Votes) > 0 {
+		if len(e.state.Votes) > 0 {
 			page.Names = append(page.Names, key)
 		}
 	}
@@ -96,7 +96,7 @@ func (s *Store) HighestCounter(context.Context, quorum.Request) (int64, error) {
 	defer s.memory.mu.Unlock()
 	var highest int64
 	for _, e := range s.memory.names {
-		highest = max(highest, e.name.Counter)
+		highest = max(highest, e.state.Counter)
 	}
 	return highest, nil
 }

@@ -25,7 +25,7 @@ func TestMutualTLS(t *testing.T) {
 	files := func(ca string, client testserver.KeyPair) string {
 		return "verify-full&sslrootcert=" + ca + "&sslcert=" + client.Cert + "&sslkey=" + client.Key
 	}
-	acceptance.Secured{
+	acceptance.MutualTLS{
 		Opener: pgstore.Opener(),
 		Good:   dsn + files(c.CA, c.Client),
 		Bad: map[string]string{
@@ -54,7 +54,7 @@ func TestMutualTLS(t *testing.T) {
 // The test withholds one documented permission at a time.
 func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 	t.Parallel()
-	acceptance.Documented(t, "USAGE on the schema SELECT, INSERT and UPDATE on its three tables DELETE on the tables lock and value")
+	acceptance.WantDocumented(t, "USAGE on the schema SELECT, INSERT and UPDATE on its three tables DELETE on the tables lock and value")
 	owner, p := pool(t, shared(t).URL()), pool(t, as(t, "lacking"))
 	permissions := []struct{ right, on string }{{"usage", "schema %s"}}
 	for _, table := range []string{"lock", "record", "value"} {
@@ -81,7 +81,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 		}
 		kind, name, _ := strings.Cut(fmt.Sprintf(without.on, schema), " ")
 		want := "permission denied for " + kind + " " + strings.TrimPrefix(name, schema+".")
-		if text := acceptance.Complaints(t, s); !strings.Contains(text, want) || !strings.Contains(text, strings.ToUpper(without.right)) {
+		if text := acceptance.CollectErrors(t, s); !strings.Contains(text, want) || !strings.Contains(text, strings.ToUpper(without.right)) {
 			t.Errorf("without %v: got %s, want it to contain %q", without, text, want)
 		}
 	}

@@ -69,7 +69,7 @@ func TestDeadConnectionsCostOneCall(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.Forget()
+			p.DropExisting()
 			failed := 0
 			await(t, "a call to succeed", func() bool {
 				r := newRequest("k", owner())
@@ -100,9 +100,9 @@ func TestHighLatencyClientReconnects(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.Delay(50 * time.Millisecond) // each way
-			p.Cold(400 * time.Millisecond) // for TLS and a password
-			p.Forget()
+			p.Delay(50 * time.Millisecond)               // each way
+			p.DelayFirstResponse(400 * time.Millisecond) // for TLS and a password
+			p.DropExisting()
 			await(t, "a call to succeed on a new connection", func() bool {
 				ctx, cancel := context.WithTimeout(t.Context(), 350*time.Millisecond)
 				defer cancel()
@@ -146,7 +146,7 @@ func TestWatchDetectsDeadConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	wakes, ended := watch(t, s, "k")
-	p.Forget()
+	p.DropExisting()
 	select {
 	case w := <-wakes:
 		if w.Kind != quorum.WakeChanged {
@@ -289,12 +289,12 @@ func TestSlowConnectIsNotContention(t *testing.T) {
 	if err := open(dsn).Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	acceptance.Cold{
+	acceptance.ColdStart{
 		Open: func(options ...quorum.Option) *quorum.Locker {
 			return open(strings.Replace(dsn, addr, p.Addr, 1), options...)
 		},
-		Slow:  p.Cold,
-		Keeps: true,
+		Slow:           p.DelayFirstResponse,
+		ReusesLateConn: true,
 	}.Run(t)
 }
 
@@ -343,7 +343,7 @@ func TestMutualExclusionWithBrokenConnections(t *testing.T) {
 	await(t, "Setup and Init to succeed despite broken connections", func() bool {
 		return s.Setup(t.Context()) == nil && l.Init(t.Context()) == nil
 	})
-	var section acceptance.Section
+	var section acceptance.CriticalSection
 	var wait sync.WaitGroup
 	for range 6 {
 		wait.Go(func() {

@@ -26,7 +26,7 @@ func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 	admin.Reset()
 	run(t, admin, "create role app login superuser password 'old'")
 	declareNew(t, store(t, admin))
-	s, rotate := acceptance.Rotating(t, pgstore.Opener(), "postgres://app:old@"+node.Addr+"/postgres")
+	s, rotate := acceptance.OpenRotatable(t, pgstore.Opener(), "postgres://app:old@"+node.Addr+"/postgres")
 	r := newRequest("k", owner())
 	mustAcquire(t, s, r)
 	run(t, admin, "alter role app password 'n+w'")

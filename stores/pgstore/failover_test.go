@@ -21,7 +21,7 @@ func urlOf(addr string) string { return "postgres://postgres@" + addr + "/postgr
 func clientKinds() map[string]func(t *testing.T, addr string) quorum.Store {
 	kinds := map[string]func(t *testing.T, addr string) quorum.Store{
 		"DSN": func(t *testing.T, addr string) quorum.Store {
-			return acceptance.Opened(t, pgstore.Opener(), urlOf(addr)+"&name=a")
+			return acceptance.MustOpen(t, pgstore.Opener(), urlOf(addr)+"&name=a")
 		},
 	}
 	for name, open := range handles {
@@ -99,7 +99,7 @@ func TestConnectionsSwitchServersAfterFailover(t *testing.T) {
 	t.Run("multi-host DSN", func(t *testing.T) {
 		silent := testserver.NewProxy(t, primary.Addr)
 		silent.Silence()
-		acquireSoon(t, acceptance.Opened(t, pgstore.Opener(), urlOf(silent.Addr+","+standby.Addr+","+primary.Addr)+"&connect_timeout=120"))
+		acquireSoon(t, acceptance.MustOpen(t, pgstore.Opener(), urlOf(silent.Addr+","+standby.Addr+","+primary.Addr)+"&connect_timeout=120"))
 	})
 	standby.Promote()
 	for kind, open := range clientKinds() {

@@ -134,7 +134,7 @@ func TestOverlappingBatchesNeitherDeadlockNorShareALock(t *testing.T) {
 	p := pool(t, shared(t).URL()+"&deadlock_timeout=1h&pool_max_conns=4")
 	const width = 8
 	rounds := soak.Pick(40, 500)
-	sections := make([]acceptance.Section, rounds+width)
+	sections := make([]acceptance.CriticalSection, rounds+width)
 	entries := make([]atomic.Int32, len(sections))
 	clients := []*pgstore.Store{withoutSetup(t, p, schema), withoutSetup(t, p, schema), withoutSetup(t, p, schema), withoutSetup(t, p, schema)}
 	send := func(client int, calls []pgstore.TestCall) {
@@ -224,7 +224,7 @@ func TestUserWhoCannotCreateFunctionsKeepsWorking(t *testing.T) {
 	dropFastPaths(t, p, schema)
 	clients := map[string]*pgstore.Store{
 		"running": running, "without Setup": withoutSetup(t, q, schema), "with Setup": store(t, q, pgstore.Schema(schema)),
-		"from a DSN": acceptance.Opened(t, pgstore.Opener(), url+"&schema="+schema).(*pgstore.Store),
+		"from a DSN": acceptance.MustOpen(t, pgstore.Opener(), url+"&schema="+schema).(*pgstore.Store),
 	}
 	check := func(wantAdvice bool) {
 		t.Helper()
@@ -248,7 +248,7 @@ func TestUserWhoCannotCreateFunctionsKeepsWorking(t *testing.T) {
 func TestOwnerInstallsFastPathsOnFirstUse(t *testing.T) {
 	_, schema, p := fresh(t)
 	dropFastPaths(t, p, schema)
-	useNewKeys(t, acceptance.Opened(t, pgstore.Opener(), shared(t).URL()+"&schema="+schema), 1, 1)
+	useNewKeys(t, acceptance.MustOpen(t, pgstore.Opener(), shared(t).URL()+"&schema="+schema), 1, 1)
 	await(t, "the functions to be installed", func() bool { return one[bool](t, p, "select to_regproc($1) is not null", schema+".batch_v2") })
 }
 
@@ -276,7 +276,7 @@ func TestCapacity(t *testing.T) {
 			t.Parallel()
 			node := testserver.Postgres(t, testserver.PostgresConfig("fsync = on", "max_connections = 100", "shared_buffers = 128MB"))
 			acceptance.Capacity{
-				Store: acceptance.Opened(t, pgstore.Opener(), node.URL()), Other: acceptance.Opened(t, pgstore.Opener(), node.URL()),
+				Store: acceptance.MustOpen(t, pgstore.Opener(), node.URL()), Other: acceptance.MustOpen(t, pgstore.Opener(), node.URL()),
 				Leases: leases, Waits: soak.Pick(40, 300), Options: []quorum.Option{quorum.RenewEvery(soak.Pick(3*time.Second, 10*time.Second))},
 			}.Run(t)
 		})

@@ -113,7 +113,7 @@ func TestLibpqConnectionStrings(t *testing.T) {
 		urlOf("") + "&application_name=unnamed&port=" + port + "&hostaddr=" + host:                           "unnamed",
 	} {
 		t.Run(application, func(t *testing.T) {
-			useNewKeys(t, acceptance.Opened(t, pgstore.Opener(), dsn+"&schema="+schema), 1, 1)
+			useNewKeys(t, acceptance.MustOpen(t, pgstore.Opener(), dsn+"&schema="+schema), 1, 1)
 			if !one[bool](t, p, "select exists (select from pg_stat_activity where application_name = $1)", application) {
 				t.Errorf("%s: no session is named %q", dsn, application)
 			}
@@ -135,7 +135,7 @@ func TestUnsupportedLibpqParametersAreNamed(t *testing.T) {
 
 func TestUnrelatedConnectErrorsDoNotMentionTLS(t *testing.T) {
 	for path, want := range map[string]string{"/absent": "does not exist", "/postgres?shcema=a": "shcema"} {
-		_, err := acceptance.Opened(t, pgstore.Opener(), "postgres://postgres@"+shared(t).Addr+path).Acquire(t.Context(), newRequest("k", owner()))
+		_, err := acceptance.MustOpen(t, pgstore.Opener(), "postgres://postgres@"+shared(t).Addr+path).Acquire(t.Context(), newRequest("k", owner()))
 		wantOutcome(t, err, quorum.OutcomeUndelivered)
 		if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "TLS") {
 			t.Errorf("%s: %v", path, err)
@@ -149,7 +149,7 @@ func TestMissingWALFunctionsAreReported(t *testing.T) {
 	run(t, p, fmt.Sprintf(`create function %s.pg_current_wal_flush_lsn() returns pg_lsn language plpgsql as
 		$$ begin raise exception using errcode = '55000', message = 'not available'; end $$`, existing))
 	for _, schema := range []string{existing, newSchema()} {
-		s := acceptance.Opened(t, pgstore.Opener(), shared(t).URL()+"&search_path="+existing+",pg_catalog&schema="+schema)
+		s := acceptance.MustOpen(t, pgstore.Opener(), shared(t).URL()+"&search_path="+existing+",pg_catalog&schema="+schema)
 		_, acquired := s.Acquire(t.Context(), newRequest("k", owner()))
 		_, inspected := s.(quorum.Inspector).Inspect(t.Context(), newRequest("k", owner()))
 		for _, err := range []error{acquired, inspected} {
@@ -178,7 +178,7 @@ func TestPasswordRotation(t *testing.T) {
 		return one[int](t, admin, "select count(*) from pg_stat_activity where application_name = $1", application)
 	}
 	open := func(parameters string) quorum.Store {
-		return acceptance.Opened(t, pgstore.Opener(), "postgres://app@"+node.Addr+"/postgres?pool_health_check_period=100ms&"+parameters)
+		return acceptance.MustOpen(t, pgstore.Opener(), "postgres://app@"+node.Addr+"/postgres?pool_health_check_period=100ms&"+parameters)
 	}
 	passfile := filepath.Join(t.TempDir(), "pgpass")
 	write(passfile, "*:*:*:app:old\n")

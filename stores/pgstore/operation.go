@@ -81,7 +81,7 @@ func (s *Store) finish(ctx context.Context, o *operation, a reply, err error) (q
 	if o.verb == quorum.VerbRelease {
 		a.server = s.seen.Load().server
 	} else {
-		s.noteSeen(a.server, a.life, a.lsn)
+		s.noteSeen(a.server, a.generation, a.lsn)
 	}
 	g, err := s.grant(verbNames[o.verb], &o.Request, &a)
 	s.keepConnected(g.TTL)
@@ -154,33 +154,33 @@ func (o *operation) releaseArgs() []any {
 // by more.
 func (s *Store) recordArgs(r *quorum.Request, more ...any) []any {
 	seen := s.seen.Load()
-	return append([]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.life, seen.lsn}, more...)
+	return append([]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn}, more...)
 }
 
 // reply is the result of the server function ask. Other functions fill in a part of it.
 type reply struct {
-	word     string // the outcome; see sql/ask.sql
-	token    int64  // in a rejection, the counter
-	ttl      int64  // in µs, like all times here
-	previous int64
-	ticket   int64
-	server   string
-	life     int64
-	lsn      string
-	shared   bool
-	readers  int64
-	left     int64
-	rank     int64
-	label    []byte
-	forced   bool
-	clean    bool
-	reason   string
+	word       string // the outcome; see sql/ask.sql
+	token      int64  // in a rejection, the counter
+	ttl        int64  // in µs, like all times here
+	previous   int64
+	ticket     int64
+	server     string
+	generation int64
+	lsn        string
+	shared     bool
+	readers    int64
+	left       int64
+	rank       int64
+	label      []byte
+	forced     bool
+	clean      bool
+	reason     string
 }
 
 // columns returns pointers to the fields, in the order in which the server sends them.
 func (a *reply) columns() []any {
 	return []any{
-		&a.word, &a.token, &a.ttl, &a.previous, &a.ticket, &a.server, &a.life, &a.lsn,
+		&a.word, &a.token, &a.ttl, &a.previous, &a.ticket, &a.server, &a.generation, &a.lsn,
 		&a.shared, &a.readers, &a.left, &a.rank, &a.label, &a.forced, &a.clean, &a.reason,
 	}
 }

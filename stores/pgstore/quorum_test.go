@@ -66,7 +66,7 @@ func TestTenProcessesNeverOverlapWhileServersFail(t *testing.T) {
 		nodes = append(nodes, node)
 		soak.DSNs = append(soak.DSNs, fmt.Sprintf("%s&name=node%d&pool_max_conns=4", node.URL(), i))
 	}
-	soak.Trouble = func(entered func() int) {
+	soak.InjectFaults = func(entered func() int) {
 		total := soak.Processes * soak.Rounds
 		wait := func(n int) {
 			acceptance.Poll(t, 2*time.Minute, "the workers to make progress", func() bool { return entered() >= n || t.Failed() })

@@ -29,12 +29,12 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 	var step quorum.Step
 	var ends, now int64
 	err := s.call(ctx, &r, s.sql.readStep,
-		[]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.life, seen.lsn, unusedAfter(&r)},
-		[]any{&a.word, &a.reason, &step.Step, &step.Base, &ends, &step.Over, &a.left, &a.server, &a.life, &a.lsn, &step.Unused, &now})
+		[]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn, unusedAfter(&r)},
+		[]any{&a.word, &a.reason, &step.Step, &step.Base, &ends, &step.Over, &a.left, &a.server, &a.generation, &a.lsn, &step.Unused, &now})
 	if err != nil {
 		return quorum.Step{}, s.member.Wrap(request.ReadStep, "", err)
 	}
-	s.noteSeen(a.server, a.life, a.lsn)
+	s.noteSeen(a.server, a.generation, a.lsn)
 	if a.word != "granted" {
 		return quorum.Step{}, s.rejection(request.ReadStep, &r, &a)
 	}
@@ -46,7 +46,7 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 		step.Overdue = time.Duration(max(now-ends, 0)) * time.Microsecond
 	}
 	if ends > 0 {
-		step.Quarantine = fmt.Sprintf("%s#%d@%d", a.server, a.life, ends)
+		step.Quarantine = fmt.Sprintf("%s#%d@%d", a.server, a.generation, ends)
 	}
 	return step, nil
 }
@@ -73,7 +73,7 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	if err := s.checkRecord(&r); err != nil {
 		return err
 	}
-	server, life, ends, ok := parseQuarantine(o.Quarantine)
+	server, generation, ends, ok := parseQuarantine(o.Quarantine)
 	switch {
 	case o.Step < 0 || o.Step >= 1<<27:
 		return s.member.Unsent(fmt.Errorf("%w: step %d is outside the range of fencing tokens", quorum.ErrInvalidOption, o.Step))
@@ -101,29 +101,29 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	seen := s.seen.Load()
 	a := reply{clean: true}
 	err := s.call(ctx, &r, s.sql.raise, []any{
-		server, life, ends, o.Step, how,
-		int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.life, seen.lsn, early, o.Ceiling,
-	}, []any{&a.word, &a.reason, &a.left, &a.server, &a.life, &a.lsn})
+		server, generation, ends, o.Step, how,
+		int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn, early, o.Ceiling,
+	}, []any{&a.word, &a.reason, &a.left, &a.server, &a.generation, &a.lsn})
 	if err != nil {
 		return s.member.Wrap(request.Raise, "", err)
 	}
-	s.noteSeen(a.server, a.life, a.lsn)
+	s.noteSeen(a.server, a.generation, a.lsn)
 	if a.word != "granted" {
 		return s.rejection(request.Raise, &r, &a)
 	}
 	return nil
 }
 
-// parseQuarantine parses a quarantine ID from ReadStep, which is server#life@end or empty.
-func parseQuarantine(text string) (server string, life, ends int64, ok bool) {
+// parseQuarantine parses a quarantine ID from ReadStep, which is server#generation@end or empty.
+func parseQuarantine(text string) (server string, generation, ends int64, ok bool) {
 	if text == "" {
 		return "", 0, 0, true
 	}
 	server, rest, _ := strings.Cut(text, "#")
 	first, second, _ := strings.Cut(rest, "@")
-	life, errLife := strconv.ParseInt(first, 10, 64)
+	generation, errGeneration := strconv.ParseInt(first, 10, 64)
 	ends, errEnds := strconv.ParseInt(second, 10, 64)
-	return server, life, ends, errLife == nil && errEnds == nil && ends > 0
+	return server, generation, ends, errGeneration == nil && errEnds == nil && ends > 0
 }
 
 // checkRecord validates a request that concerns the record.
@@ -137,28 +137,28 @@ func (s *Store) checkRecord(r *quorum.Request) error {
 // position is how far a server had flushed its write-ahead log when it responded. A server
 // that later reports an earlier position was restored from a backup.
 type position struct {
-	server string // system identifier and timeline
-	life   int64  // the number of data losses in the server's record
-	lsn    string // in PostgreSQL's notation
-	number uint64 // lsn, for comparisons
+	server     string // system identifier and timeline
+	generation int64  // the number of data losses in the server's record
+	lsn        string // in PostgreSQL's notation
+	number     uint64 // lsn, for comparisons
 
 	successor bool // this client knew another server before, whose votes may still be held
 }
 
 // noteSeen records the position of a response. It keeps the highest, because concurrent
 // responses arrive in any order.
-func (s *Store) noteSeen(server string, life int64, lsn string) {
+func (s *Store) noteSeen(server string, generation int64, lsn string) {
 	number, ok := parseLSN(lsn)
 	if !ok || server == "" {
 		return
 	}
 	for {
 		old := s.seen.Load()
-		if old.server == server && (old.life > life || old.life == life && old.number >= number) {
+		if old.server == server && (old.generation > generation || old.generation == generation && old.number >= number) {
 			return
 		}
 		replaced := old.server != "" && old.server != server
-		if s.seen.CompareAndSwap(old, &position{server, life, lsn, number, old.successor || replaced}) {
+		if s.seen.CompareAndSwap(old, &position{server, generation, lsn, number, old.successor || replaced}) {
 			if replaced {
 				s.db.reset()
 				s.listener.follow("")

@@ -334,5 +334,5 @@ func TestDocumentedLimits(t *testing.T) {
 	if acquire, rejected, extend, release := roundTrips(t); acquire != 1 || rejected != 1 || extend != 1 || release != 1 {
 		t.Errorf("round trips: acquire %d, rejected acquire %d, extend %d, release %d; want 1 each", acquire, rejected, extend, release)
 	}
-	acceptance.Documented(t, "TTLs are exact, from 1 ms", "Each request is one statement that calls a function on the server, and one round trip")
+	acceptance.WantDocumented(t, "TTLs are exact, from 1 ms", "Each request is one statement that calls a function on the server, and one round trip")
 }

@@ -94,15 +94,15 @@ func (s *Store) useValues(ctx context.Context, r *quorum.Request, query string, 
 	query = strings.ReplaceAll(query, "SCHEMA", `"`+s.schema+`"`)
 	for range maxTries {
 		seen := s.seen.Load()
-		all := append([]any{lockTimeout(r.Limit), int64(r.Set), seen.server, seen.life, seen.lsn}, args...)
+		all := append([]any{lockTimeout(r.Limit), int64(r.Set), seen.server, seen.generation, seen.lsn}, args...)
 		a, found := reply{clean: true}, []byte(nil)
-		err := s.call(ctx, r, query, all, []any{&a.word, &a.reason, &a.server, &a.life, &a.lsn, &found, &complete})
+		err := s.call(ctx, r, query, all, []any{&a.word, &a.reason, &a.server, &a.generation, &a.lsn, &found, &complete})
 		if err != nil {
 			return "", false, s.member.Wrap(request.Value, r.Key, err)
 		}
 		switch a.word {
 		case "granted":
-			s.noteSeen(a.server, a.life, a.lsn)
+			s.noteSeen(a.server, a.generation, a.lsn)
 			return string(found), complete, nil
 		case "again":
 			if _, err := s.ReadStep(ctx, *r); err != nil {

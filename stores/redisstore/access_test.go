@@ -29,7 +29,7 @@ func TestMutualTLS(t *testing.T) {
 	t.Parallel()
 	c := testserver.NewCertificates(t)
 	node := testserver.Redis(t, testserver.RedisMutualTLS(c))
-	acceptance.Secured{
+	acceptance.MutualTLS{
 		Opener: redisstore.Opener(),
 		Good:   "rediss://" + node.TLSAddr + "?" + files(c.CA, c.Client),
 		Bad: map[string]string{
@@ -86,7 +86,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 		c := redis.NewClient(&redis.Options{Addr: node.Addr, DB: 2, Username: "locks", Password: "secret", MaxRetries: -1, ContextTimeoutEnabled: true})
 		want := map[byte]string{'~': " key", '&': " channel", '+': strings.TrimPrefix(without, "+")}[without[0]]
 		want, _, _ = strings.Cut(want, "|") // Redis 6.2 does not name the subcommand
-		if text := acceptance.Complaints(t, store(t, c, redisstore.Prefix(fmt.Sprint(i)))); !strings.Contains(text, "the user ") || !strings.Contains(text, want) {
+		if text := acceptance.CollectErrors(t, store(t, c, redisstore.Prefix(fmt.Sprint(i)))); !strings.Contains(text, "the user ") || !strings.Contains(text, want) {
 			t.Errorf("without %s: got %s, want it to contain %q", without, text, want)
 		}
 		_ = c.Close()
@@ -108,7 +108,7 @@ func TestClusterWithTLSAndDocumentedPermissions(t *testing.T) {
 	if err := client(t, node.Addr).Do(t.Context(), args...).Err(); err != nil {
 		t.Fatal(err)
 	}
-	acceptance.Everyday(t, func() quorum.Store {
+	acceptance.BasicOperations(t, func() quorum.Store {
 		set, err := quorum.Open(t.Context(), []string{"rediss+cluster://locks:secret@" + node.TLSAddr + "?" + files(c.CA, c.Client)}, redisstore.Opener())
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestNewRejectsUnsupportedClients(t *testing.T) {
-	addrs := []string{testserver.Closed(t)}
+	addrs := []string{testserver.RefusingAddr(t)}
 	for name, test := range map[string]struct {
 		client      redis.UniversalClient
 		alternative string

@@ -48,7 +48,7 @@ func TestHighLatencyClientReconnects(t *testing.T) {
 			}
 			acceptance.Cycle(t, l, "before")
 			p.Delay(100 * time.Millisecond) // each way
-			p.Forget()
+			p.DropExisting()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			lease, err := l.Acquire(ctx, "after")
@@ -69,7 +69,7 @@ func TestDeadConnectionsCostOneCall(t *testing.T) {
 	s := store(t, c)
 	declareNew(t, s)
 	idle(t, c, 12)
-	p.Forget()
+	p.DropExisting()
 	failed := 0
 	await(t, "a call to succeed", func() bool {
 		_, err := s.Acquire(t.Context(), limited(500*time.Millisecond))
@@ -156,14 +156,14 @@ func TestSlowConnectionIsNotContention(t *testing.T) {
 			t.Parallel()
 			settings := []quorum.Option{quorum.TTL(20 * time.Second), quorum.MaxTTL(20 * time.Second)}
 			dsns, proxies := guarded(t, scheme, settings...)
-			acceptance.Cold{
+			acceptance.ColdStart{
 				Open: func(options ...quorum.Option) *quorum.Locker { return opened(t, dsns, append(options, settings...)...) },
 				Slow: func(d time.Duration) {
 					for _, p := range proxies {
-						p.Cold(d)
+						p.DelayFirstResponse(d)
 					}
 				},
-				Keeps: scheme == "rediss", // go-redis closes a connection whose authentication times out
+				ReusesLateConn: scheme == "rediss", // go-redis closes a connection whose authentication times out
 			}.Run(t)
 		})
 	}

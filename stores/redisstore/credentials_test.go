@@ -25,7 +25,7 @@ func holdOn(t *testing.T, s quorum.Store) quorum.Request {
 func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 	t.Parallel()
 	node := testserver.Redis(t, testserver.RedisConfig("user blue on >old ~* &* +@all", "user green on >new ~* &* +@all"))
-	s, rotate := acceptance.Rotating(t, redisstore.Opener(), "redis://blue:old@"+node.Addr)
+	s, rotate := acceptance.OpenRotatable(t, redisstore.Opener(), "redis://blue:old@"+node.Addr)
 	r := holdOn(t, s)
 	rotate("redis://green:new@" + node.Addr)
 	mustDo(t, client(t, node.Addr), "acl", "deluser", "blue")
@@ -39,7 +39,7 @@ func TestRotatedSentinelPasswordAppliesToRunningStore(t *testing.T) {
 	admin := client(t, sentinel.Addr)
 	mustDo(t, admin, "acl", "setuser", "watcher", "on", ">old", "allchannels", "+@all")
 	dsn := "redis+sentinel://" + sentinel.Addr + "/main?sentinel_username=watcher&sentinel_password="
-	s, rotate := acceptance.Rotating(t, redisstore.Opener(), dsn+"old")
+	s, rotate := acceptance.OpenRotatable(t, redisstore.Opener(), dsn+"old")
 	r := holdOn(t, s)
 	rotate(dsn + "new")
 	mustDo(t, admin, "acl", "setuser", "watcher", "<old", ">new")

@@ -21,7 +21,7 @@ type clientKinds = map[string]func(t *testing.T, addr string) quorum.Store
 
 func fromDSN(t *testing.T, dsn string) *redisstore.Store {
 	t.Helper()
-	return acceptance.Opened(t, redisstore.Opener(), dsn).(*redisstore.Store)
+	return acceptance.MustOpen(t, redisstore.Opener(), dsn).(*redisstore.Store)
 }
 
 func mustDo(t *testing.T, c *redis.Client, args ...any) {

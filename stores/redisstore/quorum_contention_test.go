@@ -68,7 +68,7 @@ func TestFairnessAcrossProcesses(t *testing.T) {
 			// Load delays responses and adds commands, so the minimum of several runs is used.
 			least := math.Inf(1)
 			for try := 0; try < 3 && least > row.most*1.05; try++ {
-				soak.Trouble = func(entered func() int) { least = min(least, perEntry(t, clients, waiters*soak.Rounds, entered)) }
+				soak.InjectFaults = func(entered func() int) { least = min(least, perEntry(t, clients, waiters*soak.Rounds, entered)) }
 				turns := soak.Run(t)
 				if acceptance.Worker() {
 					return
@@ -166,7 +166,7 @@ func together(t *testing.T, soak acceptance.Soak) (acceptance.Soak, []*redis.Cli
 // one subscription for a process, however many of its goroutines wait.
 func TestOneQueueEntryPerProcess(t *testing.T) {
 	soak, nodes := together(t, acceptance.Soak{Processes: 4, Workers: 100, Rounds: 2})
-	soak.Trouble = func(entered func() int) {
+	soak.InjectFaults = func(entered func() int) {
 		set, err := soak.Open(t.Context(), soak.DSNs)
 		if err != nil {
 			t.Fatal(err)

@@ -53,7 +53,7 @@ func TestDataLossAdmitsNoSecondHolder(t *testing.T) {
 					options = append(options, redisstore.UnsafeNoGuard())
 				}
 				s.combine(options...)
-				l := s.Fresh(quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second), quorum.NoRenew())
+				l := s.InitLocker(quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second), quorum.NoRenew())
 				cycle(t, l, "warm-up")
 				var disk string
 				if tc.option != nil {
@@ -63,13 +63,13 @@ func TestDataLossAdmitsNoSecondHolder(t *testing.T) {
 					})
 					disk = s.nodes[1].CopyDisk()
 				}
-				s.Cut(2)
+				s.Disconnect(2)
 				holder := acquire(t, l, "job")
-				s.Cut(1, 2) // otherwise the holder could repair its lease before the contender arrives
+				s.Disconnect(1, 2) // otherwise the holder could repair its lease before the contender arrives
 				tc.loseData(s.nodes[1], disk)
 				other := &set{t: t, nodes: s.nodes}
 				other.combine(options...)
-				other.Cut(0) // the contender cannot reach the node that still has the vote
+				other.Disconnect(0) // the contender cannot reach the node that still has the vote
 				contender, err := other.Locker(longTimeout, quorum.TTL(20*time.Second), quorum.MaxTTL(20*time.Second)).TryAcquire(t.Context(), "job")
 				if guard && (contender != nil || !errors.Is(err, quorum.ErrNoQuorum)) {
 					t.Errorf("while token %v is held, TryAcquire = %v, %v; want ErrNoQuorum", holder.Token(), contender, err)
@@ -80,7 +80,7 @@ func TestDataLossAdmitsNoSecondHolder(t *testing.T) {
 				if holder.Err() != nil {
 					t.Errorf("the holder lost its lease: %v", holder.Err())
 				}
-				s.Cut()
+				s.Disconnect()
 			})
 		}
 	}
@@ -91,7 +91,7 @@ func TestTokensIncreaseAfterFlushAll(t *testing.T) {
 	// One node of three, or of five, loses its data between acquisitions.
 	for _, n := range []int{3, 5} {
 		s := newSet(t, n)
-		l := s.Fresh(short...)
+		l := s.InitLocker(short...)
 		last := int64(0)
 		for round := range 2 * n {
 			token := cycle(t, l, "job")
@@ -131,7 +131,7 @@ func (s *set) allVote(l *quorum.Locker) bool {
 func TestQuorumRecoversFromTotalDataLoss(t *testing.T) {
 	t.Parallel()
 	s := newSet(t, 3)
-	l := s.Fresh(short...)
+	l := s.InitLocker(short...)
 	before := cycle(t, l, "job")
 	for _, n := range s.nodes {
 		n.RestartEmpty()
@@ -147,7 +147,7 @@ func TestQuorumRecoversFromTotalDataLoss(t *testing.T) {
 	if after <= before {
 		t.Errorf("token %d is out of sequence after %d", after, before)
 	}
-	warned := s.Seen(quorum.EventRefilled)
+	warned := s.Events(quorum.EventRefilled)
 	if len(warned) == 0 || warned[0].Err == nil {
 		t.Errorf("events = %+v, want a warning that token order depends on the servers' clocks", warned)
 	}
@@ -157,7 +157,7 @@ func TestNewQuorumIsAvailableAfterInitOrMaxTTL(t *testing.T) {
 	t.Parallel()
 	t.Run("with Init", func(t *testing.T) {
 		s := newSet(t, 3)
-		l := s.Fresh(quorum.MaxTTL(time.Minute))
+		l := s.InitLocker(quorum.MaxTTL(time.Minute))
 		if _, err := l.TryAcquire(t.Context(), "job"); err != nil {
 			t.Errorf("TryAcquire after Init: %v", err)
 		}
@@ -174,8 +174,8 @@ func TestNewQuorumIsAvailableAfterInitOrMaxTTL(t *testing.T) {
 		if gone := time.Since(start); gone < 1900*time.Millisecond {
 			t.Errorf("a new quorum granted a lock after %v, before MaxTTL elapsed", gone)
 		}
-		if len(s.Seen(quorum.EventNewSet)) != 1 {
-			t.Errorf("EventNewSet was reported %d times, want once", len(s.Seen(quorum.EventNewSet)))
+		if len(s.Events(quorum.EventNewSet)) != 1 {
+			t.Errorf("EventNewSet was reported %d times, want once", len(s.Events(quorum.EventNewSet)))
 		}
 	})
 }
@@ -230,7 +230,7 @@ func TestUnusedServersVoteImmediately(t *testing.T) {
 	t.Run("one server down", func(t *testing.T) {
 		t.Parallel()
 		s := newUnusedSet(t, 3)
-		s.Cut(1)
+		s.Disconnect(1)
 		if _, err := s.Locker(longTimeout).TryAcquire(t.Context(), "job"); err != nil {
 			t.Error(err)
 		}
@@ -271,13 +271,13 @@ func TestUnusedServerReplacesQuorumMember(t *testing.T) {
 	s := newUnusedSet(t, 3)
 	l := s.Locker(quorum.AskOrder(quorum.FirstThenRest)) // queries server 2 only while it is unreachable
 	cycle(t, l, "warm-up")
-	s.Cut(2)
+	s.Disconnect(2)
 	holder := acquire(t, l, "job")
-	s.Cut()
+	s.Disconnect()
 	after := &set{t: t, nodes: append(s.nodes[:0:0], s.nodes...)}
 	after.nodes[1] = newUnusedSet(t, 1).nodes[0]
 	after.combine()
-	after.Cut(0)
+	after.Disconnect(0)
 	contender, err := after.Locker().TryAcquire(t.Context(), "job")
 	if contender != nil || !errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrHeld) {
 		t.Errorf("while token %v is held, TryAcquire = %v, %v; want ErrNoQuorum", holder.Token(), contender, err)

@@ -74,7 +74,7 @@ var blackHoles = map[string]func(t *testing.T, l *link) (end func()){
 		return l.proxy.Resume
 	},
 	"dial hangs": func(t *testing.T, l *link) func() {
-		unreachable := testserver.Deaf(t)
+		unreachable := testserver.BlackholeAddr(t)
 		l.unreachable.Store(&unreachable)
 		l.proxy.Cut()
 		return func() { l.unreachable.Store(nil) }
@@ -90,14 +90,14 @@ func TestBlackHoleDelaysOnlyOneAcquisition(t *testing.T) {
 			t.Parallel()
 			const limit = 2 * time.Second
 			set, links := linked(t, 5, openerOptions)
-			l := set.Fresh(quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(limit))
+			l := set.InitLocker(quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(limit))
 			for range 30 { // lets the client learn the normal latency
 				acceptance.Cycle(t, l, "job")
 			}
 			hole := first(set, "job")
 			start, end := time.Now(), open(t, links[hole])
 			queried := func(news bool) int {
-				return len(set.Spoil[hole].Log(func(c storetest.Call) bool {
+				return len(set.Faults[hole].Log(func(c storetest.Call) bool {
 					return c.At.After(start) && news == (c.Verb == storetest.VerbAcquire && c.Request.Kind == quorum.KindNew)
 				}))
 			}
@@ -145,7 +145,7 @@ func TestDefaultClientDoesNotDelayQuorum(t *testing.T) {
 			t.Parallel()
 			const limit = 4 * time.Second
 			set, links := linked(t, 3, redis.Options{})
-			l := set.Fresh(quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(limit))
+			l := set.InitLocker(quorum.TTL(time.Minute), quorum.MaxTTL(time.Minute), quorum.CallLimit(limit))
 			for range 30 { // lets the client learn the normal latency
 				acceptance.Cycle(t, l, "job")
 			}
@@ -163,7 +163,7 @@ func TestDefaultClientDoesNotDelayQuorum(t *testing.T) {
 			}
 			acceptance.Await(t, "the call timeout to pass", func() bool { return time.Since(start) > limit*5/4 })
 			abandoned := func(c storetest.Call) bool { return c.At.After(start) && (!c.Done || c.Took > limit*5/4) }
-			if name != "dial hangs" && len(set.Spoil[hole].Log(abandoned)) == 0 {
+			if name != "dial hangs" && len(set.Faults[hole].Log(abandoned)) == 0 {
 				t.Error("no call outlasted its timeout, so the test did not exercise a client that ignores deadlines")
 			}
 		})
@@ -173,7 +173,7 @@ func TestDefaultClientDoesNotDelayQuorum(t *testing.T) {
 // first returns the member that is queried first for a name.
 func first(set *acceptance.Set, key string) int {
 	best, at := -1, time.Time{}
-	for i, sp := range set.Spoil {
+	for i, sp := range set.Faults {
 		calls := sp.Log(func(c storetest.Call) bool { return c.Verb == storetest.VerbAcquire && c.Request.Key == key })
 		if len(calls) > 0 && (best < 0 || calls[0].At.Before(at)) {
 			best, at = i, calls[0].At
@@ -188,7 +188,7 @@ func TestLeaderSurvivesRollingPartitions(t *testing.T) {
 	t.Parallel()
 	const ttl = 4 * time.Second
 	set, links := linked(t, 5, openerOptions)
-	lease := acceptance.Acquire(t, set.Fresh(quorum.TTL(ttl), quorum.MaxTTL(ttl)), "leader")
+	lease := acceptance.Acquire(t, set.InitLocker(quorum.TTL(ttl), quorum.MaxTTL(ttl)), "leader")
 	var direct []quorum.Store
 	for i, l := range links {
 		c := redis.NewClient(&redis.Options{Addr: l.node.Addr, MaxRetries: -1, ContextTimeoutEnabled: true})
@@ -264,7 +264,7 @@ func TestLockSurvivesIdleDisconnects(t *testing.T) {
 func TestLeaderSuccession(t *testing.T) {
 	t.Parallel()
 	servers := newSet(t, 3)
-	servers.Fresh(quorum.TTL(3 * time.Second))
+	servers.InitLocker(quorum.TTL(3 * time.Second))
 	e := &candidates{known: map[string]string{}, resign: map[string]chan bool{}}
 	sets := map[string]*set{}
 	ctx, stop := context.WithCancel(t.Context())
@@ -289,11 +289,11 @@ func TestLeaderSuccession(t *testing.T) {
 			}
 		} else {
 			how = "was partitioned"
-			sets[leader].Cut(0, 1, 2)
+			sets[leader].Disconnect(0, 1, 2)
 		}
 		next := e.agreed(t, leader)
 		t.Logf("%s %s: all candidates observed %s as the leader after %v", leader, how, next, time.Since(start).Round(time.Millisecond))
-		sets[leader].Cut()
+		sets[leader].Disconnect()
 		leader = next
 	}
 	stop()

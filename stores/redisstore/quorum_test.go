@@ -106,7 +106,7 @@ func (s *set) commands(i int) int {
 func TestReadersAndWritersOnFiveServers(t *testing.T) {
 	t.Parallel()
 	s := newSet(t, 5)
-	s.Fresh()
+	s.InitLocker()
 	steps, limit := rwtest.Steps(1000)
 	stats, err := rwtest.Run(t.Context(), func() *quorum.Locker { return s.Locker() }, 5, 3, steps, limit, 1)
 	if err != nil {
@@ -120,17 +120,17 @@ func TestReadersAndWritersOnFiveServers(t *testing.T) {
 
 func TestTokensIncreaseAcrossOverlappingQuorums(t *testing.T) {
 	s := newSet(t, 5)
-	l := s.Fresh(longTimeout)
+	l := s.InitLocker(longTimeout)
 	// Store 0 alone grants fifty times, so that its counter runs ahead.
-	s.Cut(1, 2, 3, 4)
+	s.Disconnect(1, 2, 3, 4)
 	for range 50 {
 		if lease, err := l.TryAcquire(t.Context(), "job", quorum.AskOrder(quorum.AllAtOnce)); err == nil {
 			t.Fatalf("acquired a lock with one of five nodes: %v", lease.Votes())
 		}
 	}
-	s.Cut(3, 4)
+	s.Disconnect(3, 4)
 	a := cycle(t, l, "job")
-	s.Cut(0, 1)
+	s.Disconnect(0, 1)
 	b := cycle(t, l, "job")
 	if b <= a {
 		t.Fatalf("token %d from nodes {2, 3, 4} is not above token %d from nodes {0, 1, 2}", b, a)
@@ -139,7 +139,7 @@ func TestTokensIncreaseAcrossOverlappingQuorums(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	for last, round := b, 0; round < 200; round++ {
 		gone := random.Perm(5)[:2]
-		s.Cut(gone...)
+		s.Disconnect(gone...)
 		token := cycle(t, l, "job")
 		if token <= last {
 			t.Fatalf("round %d without nodes %v: token %d is not above %d", round, gone, token, last)
@@ -150,7 +150,7 @@ func TestTokensIncreaseAcrossOverlappingQuorums(t *testing.T) {
 
 func TestAcquireTakesOneCallPerNode(t *testing.T) {
 	s := newSet(t, 3)
-	l := s.Fresh(longTimeout)
+	l := s.InitLocker(longTimeout)
 	cycle(t, l, "job")
 	settled := func() []int {
 		var counts []int
@@ -200,7 +200,7 @@ func TestSingleUseKeysNeedNoWriteBackAndExpire(t *testing.T) {
 	}
 	s := &set{t: t, nodes: nodes}
 	s.combine()
-	l := s.Fresh(quorum.TTL(time.Minute), quorum.CallLimit(20*time.Second)) // a busy machine may stall
+	l := s.InitLocker(quorum.TTL(time.Minute), quorum.CallLimit(20*time.Second)) // a busy machine may stall
 	cycle(t, l, "first")
 	idle := s.memory()
 	jobs := make(chan int)
@@ -231,7 +231,7 @@ func TestSingleUseKeysNeedNoWriteBackAndExpire(t *testing.T) {
 		}
 	}
 	confirms := 0
-	for _, sp := range s.Spoil {
+	for _, sp := range s.Faults {
 		confirms += len(sp.Log(storetest.Verbs(storetest.VerbExtend)))
 	}
 	if confirms != 0 {
@@ -298,7 +298,7 @@ func TestTenProcessesNeverOverlapWhileNodesFail(t *testing.T) {
 			nodes, soak.DSNs = append(nodes, node), append(soak.DSNs, node.Addr)
 		}
 	}
-	soak.Trouble = func(entered func() int) {
+	soak.InjectFaults = func(entered func() int) {
 		total := soak.Processes * soak.Rounds
 		wait := func(what string, n int) {
 			acceptance.Poll(t, 3*time.Minute, what, func() bool { return entered() > n || t.Failed() })

@@ -156,7 +156,7 @@ func TestScriptLoadOutlivesItsCall(t *testing.T) {
 	node := testserver.Redis(t)
 	declareNew(t, store(t, client(t, node.Addr)))
 	p := testserver.NewProxy(t, node.Addr)
-	p.Cold(1500 * time.Millisecond)
+	p.DelayFirstResponse(1500 * time.Millisecond)
 	s := store(t, client(t, p.Addr))
 	acquire := func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -51,7 +51,7 @@ func TestSentinelDSNWithAuthenticationAndTLS(t *testing.T) {
 		return "valkeys+sentinel://app:" + password + "@" + sentinel.TLSAddr + "/" + master + "/2?" + files(certs.CA, certs.Client) +
 			"&sentinel_username=watcher&sentinel_password=" + sentinelPassword
 	}
-	if text := acceptance.Complaints(t, fromDSN(t, dsn("horse", "main", "staple"))); text != "" {
+	if text := acceptance.CollectErrors(t, fromDSN(t, dsn("horse", "main", "staple"))); text != "" {
 		t.Error(text)
 	}
 	if keyspace := client(t, primary.Addr).Info(t.Context(), "keyspace").Val(); !contains(keyspace, "db2:") {

@@ -142,7 +142,7 @@ func TestServerWithoutOptionalCommands(t *testing.T) {
 	}
 	node := testserver.Redis(t, options...)
 	s := fromDSN(t, "redis://"+node.Addr)
-	if text := acceptance.Complaints(t, s); text != "" {
+	if text := acceptance.CollectErrors(t, s); text != "" {
 		t.Fatal(text)
 	}
 	node.Restart()

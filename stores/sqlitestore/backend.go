@@ -15,7 +15,7 @@ import (
 // transaction, applies the model, and writes the result.
 
 // decision applies the model to the state that was read.
-type decision = func(rec *model.Record, name *model.Name, now model.Time)
+type decision = func(rec *model.Record, state *model.KeyState, now model.Time)
 
 // Update implements [modelstore.Backend].
 func (f *file) Update(ctx context.Context, key string, decide decision) error {
@@ -114,14 +114,14 @@ type state struct {
 	now           model.Time
 	key           string // empty if the call concerns only the record
 	row           row    // as stored
-	name          model.Name
+	state         model.KeyState
 }
 
-func (s *state) modelName() *model.Name {
+func (s *state) modelName() *model.KeyState {
 	if s.key == "" {
 		return nil
 	}
-	return &s.name
+	return &s.state
 }
 
 const loadQuery = "SELECT r.record, " + columns + " FROM (SELECT 1) LEFT JOIN main.quorum_record r LEFT JOIN main.quorum_lock l ON l.name = ?1"
@@ -140,7 +140,7 @@ func (f *file) load(c *connection, key string) (*state, error) {
 		return nil, err
 	}
 	s.now = s.after.Now(f.clock)
-	if s.name, err = s.row.name(&s.after, s.now); err != nil {
+	if s.state, err = s.row.name(&s.after, s.now); err != nil {
 		return nil, fmt.Errorf("cannot read the row of %q in quorum_lock: %w; the key's holder is unknown. "+
 			"Delete the row once its holder has stopped or MaxTTL has passed; its counter is preserved", key, err)
 	}
@@ -161,7 +161,7 @@ func (f *file) write(c *connection, s *state) (changed bool, err error) {
 	if s.key == "" {
 		return recordChanged, nil
 	}
-	rowChanged, made, err := c.writeName(s.key, &s.name, s.row, &s.after)
+	rowChanged, made, err := c.writeName(s.key, &s.state, s.row, &s.after)
 	switch {
 	case err != nil:
 		return false, err

@@ -339,7 +339,7 @@ func TestMutualExclusionWithLostResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	on = true
-	var section acceptance.Section
+	var section acceptance.CriticalSection
 	var wait sync.WaitGroup
 	const workers, rounds = 6, 15
 	for range workers {

@@ -208,7 +208,7 @@ func TestTenProcessesNeverOverlap(t *testing.T) {
 	}
 	path := newPath(t)
 	soak.DSNs = []string{"sqlite:" + path + "?name=host"}
-	soak.Trouble = func(entered func() int) {
+	soak.InjectFaults = func(entered func() int) {
 		for round := range 8 {
 			at := soak.Processes * soak.Rounds * (round + 1) / 10
 			acceptance.Poll(t, 5*time.Minute, "the workers to make progress", func() bool { return entered() >= at || t.Failed() })

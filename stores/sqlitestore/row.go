@@ -26,7 +26,7 @@ func (r *row) fields() []any {
 }
 
 // name converts a row for the model. Votes from before a reboot have expired.
-func (r *row) name(rec *record, now model.Time) (n model.Name, err error) {
+func (r *row) name(rec *record, now model.Time) (n model.KeyState, err error) {
 	if r.held.Valid {
 		if err := json.Unmarshal([]byte(r.held.String), &n); err != nil {
 			return n, fmt.Errorf("%w: %w", errDamaged, err)
@@ -44,7 +44,7 @@ func (r *row) name(rec *record, now model.Time) (n model.Name, err error) {
 }
 
 // checkName rejects states that the store never writes, because SQLite has no checksums.
-func checkName(n *model.Name) error {
+func checkName(n *model.KeyState) error {
 	for i, v := range n.Votes {
 		switch {
 		case !n.Known || v.Token < 1 || v.Token > n.Counter:
@@ -62,7 +62,7 @@ func checkName(n *model.Name) error {
 }
 
 // writeName stores a key's state, and reports whether it inserted a row.
-func (c *connection) writeName(key string, n *model.Name, was row, rec *record) (changed, made bool, err error) {
+func (c *connection) writeName(key string, n *model.KeyState, was row, rec *record) (changed, made bool, err error) {
 	now, err := rowOf(n, rec)
 	now.version = was.version
 	switch {
@@ -80,7 +80,7 @@ func (c *connection) writeName(key string, n *model.Name, was row, rec *record) 
 		key, now.life, was.version.Int64+1, now.counter, now.writer, now.keep, now.held)
 }
 
-func rowOf(n *model.Name, rec *record) (row, error) {
+func rowOf(n *model.KeyState, rec *record) (row, error) {
 	whole := func(v int64) sql.NullInt64 { return sql.NullInt64{Int64: v, Valid: true} }
 	r := row{life: whole(int64(rec.Life)), keep: whole(int64(n.Keep)), writer: whole(0)}
 	if n.Writer {
@@ -99,7 +99,7 @@ func rowOf(n *model.Name, rec *record) (row, error) {
 	return r, err
 }
 
-func isEmpty(n *model.Name) bool {
+func isEmpty(n *model.KeyState) bool {
 	return !n.Known && n.Last == 0 && len(n.Votes)+len(n.Tombs)+len(n.Forced)+len(n.Queue) == 0
 }
 

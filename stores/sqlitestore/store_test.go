@@ -292,7 +292,7 @@ func TestDocumentedLimits(t *testing.T) {
 	if got := fresh(t, clock.System()).Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
 	}
-	acceptance.Documented(t,
+	acceptance.WantDocumented(t,
 		fmt.Sprintf("TTLs are exact, from %d ms", want.MinTTL.Milliseconds()),
 		fmt.Sprintf("from %d ms to %d ms", shortestPoll.Milliseconds(), longestPoll.Milliseconds()),
 	)

@@ -68,9 +68,9 @@ func (f *file) observe(ctx context.Context, r quorum.Request) (observation, erro
 	if err != nil {
 		return observation{}, f.wrap(err)
 	}
-	counter := s.name.Counter
-	votes := s.name.Live(&s.after.Record, r.MaxTTL, s.now)
-	return observation{s.row.version.Int64, counter, votes, s.name.Queue}, nil
+	counter := s.state.Counter
+	votes := s.state.Live(&s.after.Record, r.MaxTTL, s.now)
+	return observation{s.row.version.Int64, counter, votes, s.state.Queue}, nil
 }
 
 // since returns the wakes for changes since before. It also reports a change if new and renewed

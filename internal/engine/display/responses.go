@@ -32,11 +32,11 @@ type Response struct {
 
 // storeMessage is a response and the stores that returned it.
 type storeMessage struct {
-	text   string // includes the leading space or colon
-	alike  string // grouping key: text without the remaining time
-	left   time.Duration
-	stores []string
-	rank   int // 0 for rejections, 1 for other errors, 2 for no error
+	text     string // includes the leading space or colon
+	groupKey string // grouping key: text without the remaining time
+	left     time.Duration
+	stores   []string
+	rank     int // 0 for rejections, 1 for other errors, 2 for no error
 }
 
 // Responses formats the stores' responses in at most room bytes, grouping identical ones.
@@ -69,7 +69,7 @@ func group(responses []Response) []storeMessage {
 	var all []storeMessage
 	for _, v := range responses {
 		m := storeMessageOf(v)
-		i := slices.IndexFunc(all, func(o storeMessage) bool { return o.alike == m.alike })
+		i := slices.IndexFunc(all, func(o storeMessage) bool { return o.groupKey == m.groupKey })
 		if i < 0 {
 			all = append(all, m)
 			continue
@@ -94,10 +94,10 @@ func storeMessageOf(v Response) storeMessage {
 		}
 		s.text = ": " + Truncate(text, maxReason)
 	}
-	s.alike = s.text
+	s.groupKey = s.text
 	if v.Rejected {
 		s.rank, s.left = 0, v.Left
-		s.alike = strings.Replace(s.text, Remaining(s.left), "", 1)
+		s.groupKey = strings.Replace(s.text, Remaining(s.left), "", 1)
 	}
 	return s
 }

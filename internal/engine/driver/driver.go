@@ -22,10 +22,10 @@ type Transport interface {
 
 // Reply is a store's response.
 type Reply struct {
-	Answer  core.Answer
-	Votes   any // for a nested set: its members' responses
-	Err     error
-	Healthy bool // the store is working, regardless of the outcome
+	Response core.Response
+	Votes    any // for a nested set: its members' responses
+	Err      error
+	Healthy  bool // the store is working, regardless of the outcome
 }
 
 // Owner is the object that a machine belongs to, such as a lease. It handles the machine's notices
@@ -46,8 +46,8 @@ type Config struct {
 	Pool      *Pool      // makes the calls; nil starts a goroutine for each
 	Scheduler *Scheduler // wakes the machine; if nil, the driver uses a dedicated timer
 	Latency   *Latency   // records call latencies; may be nil
-	// OnAnswer receives all responses except those to releases, with the driver locked.
-	OnAnswer func(store int, a core.Answer)
+	// OnResponse receives all responses except those to releases, with the driver locked.
+	OnResponse func(store int, a core.Response)
 }
 
 // Driver runs one state machine. Each event runs under its mutex on the goroutine that delivers
@@ -62,12 +62,12 @@ type Driver struct {
 	timer   *time.Timer
 
 	// The following fields are guarded by the scheduler's mutex.
-	due      clock.Instant // when the machine is woken
-	urgent   clock.Instant // like due, but ignoring the renewal, which the scheduler may delay
-	at       clock.Instant // the heap key, no later than due
-	index    int32         // 1-based heap index, or 0
-	slot     slotState     // of the limit on concurrent renewals
-	fillSlot slotState     // of the limit on concurrent fills
+	due          clock.Instant // when the machine is woken
+	urgent       clock.Instant // like due, but ignoring the renewal, which the scheduler may delay
+	at           clock.Instant // the heap key, no later than due
+	index        int32         // 1-based heap index, or 0
+	slot         slotState     // of the limit on concurrent renewals
+	backfillSlot slotState     // of the limit on concurrent backfills
 
 	stopped bool
 	last    *[]Last // per store; allocated on first use
@@ -152,7 +152,7 @@ func (d *Driver) step(event func(now clock.Instant)) (next job, ok bool) {
 	now := d.Now()
 	lease, isLease := d.machine.(leaseMachine)
 	if isLease && lease.Borrow(scratch) {
-		d.Learn(now) // an idle lease does not retain latency estimates
+		d.UpdateLatency(now) // an idle lease does not retain latency estimates
 	}
 	if s := d.config.Load().Scheduler; isLease && s != nil { // any event, such as a late response, could start a renewal that is due
 		lease.DeferRenewal(lease.RenewalDue(now) && s.throttled(d))
@@ -184,7 +184,7 @@ func (d *Driver) step(event func(now clock.Instant)) (next job, ok bool) {
 func (d *Driver) send(base context.Context, sent Sent, calls []core.Call, observed bool) (next job, ok bool) {
 	if latency := sent.config.Latency; latency != nil {
 		for i := range calls {
-			latency.sent(sent.At, calls[i].Store)
+			latency.recordSent(sent.At, calls[i].Store)
 		}
 	}
 	begun := sent.config.Transport.Begin(d, base, sent, calls, observed)
@@ -205,12 +205,12 @@ func (d *Driver) dispatch(j job) {
 	if pool := d.config.Load().Pool; pool != nil {
 		pool.run(j)
 	} else {
-		go j.runAlone() // ends with the store's response
+		go j.runUnpooled() // ends with the store's response
 	}
 }
 
 // leaseMachine holds the methods that [core.Lease] adds to [core.Machine]. A lease borrows memory
-// for each event (see [core.Scratch]), and the [Scheduler] can delay its renewals and fills.
+// for each event (see [core.Scratch]), and the [Scheduler] can delay its renewals and backfills.
 type leaseMachine interface {
 	Borrow(r *core.Scratch) (rested bool)
 	Return() []core.Call
@@ -218,18 +218,18 @@ type leaseMachine interface {
 	RenewalDue(now clock.Instant) bool
 	Renewing() bool
 	DeferRenewal(renewal bool)
-	FillDue(now clock.Instant) bool
-	Filling() bool
-	DeferFill(deferred bool)
+	BackfillDue(now clock.Instant) bool
+	Backfilling() bool
+	DeferBackfill(deferred bool)
 }
 
 var scratches = sync.Pool{New: func() any { return &core.Scratch{} }}
 
-// Learn passes the current latency estimates to the machine. The caller holds the lock.
-func (d *Driver) Learn(now clock.Instant) {
+// UpdateLatency passes the current latency estimates to the machine. The caller holds the lock.
+func (d *Driver) UpdateLatency(now clock.Instant) {
 	latency := d.config.Load().Latency
-	if m, ok := d.machine.(interface{ Learn(core.Latency) }); ok && latency != nil {
-		m.Learn(latency.current(now))
+	if m, ok := d.machine.(interface{ SetLatency(core.Latency) }); ok && latency != nil {
+		m.SetLatency(latency.current(now))
 	}
 }
 
@@ -243,7 +243,7 @@ func (d *Driver) schedule(now clock.Instant) {
 	case scheduler != nil:
 		urgent, renewing, filling := next, false, false
 		if m, ok := d.machine.(leaseMachine); ok && !d.stopped {
-			urgent, renewing, filling = m.NextUrgent(), m.Renewing(), m.Filling()
+			urgent, renewing, filling = m.NextUrgent(), m.Renewing(), m.Backfilling()
 		}
 		scheduler.set(d, next, urgent, renewing, filling)
 	case next == core.Never:
@@ -260,17 +260,17 @@ func (d *Driver) schedule(now clock.Instant) {
 
 // wakeMachine delivers a timer event.
 func (d *Driver) wakeMachine(now clock.Instant) {
-	d.Learn(now)
+	d.UpdateLatency(now)
 	scheduler := d.config.Load().Scheduler
 	if m, ok := d.machine.(leaseMachine); ok && scheduler != nil {
-		m.DeferFill(m.FillDue(now) && !scheduler.admitFill(d))
+		m.DeferBackfill(m.BackfillDue(now) && !scheduler.admitBackfill(d))
 	}
 	d.machine.Wake(now)
 }
 
-// keep records a store's response. Plain grants carry no details, so a lease that receives only
+// recordResponse records a store's response. Plain grants carry no details, so a lease that receives only
 // those allocates nothing.
-func (d *Driver) keep(now clock.Instant, s Sent, r Reply) {
+func (d *Driver) recordResponse(now clock.Instant, s Sent, r Reply) {
 	if d.last == nil && r.Err == nil && r.Votes == nil {
 		return
 	}

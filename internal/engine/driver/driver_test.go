@@ -14,9 +14,9 @@ import (
 
 // machine calls each store once when woken and records the responses.
 type machine struct {
-	next     clock.Instant
-	calls    []core.Call
-	answered []int
+	next      clock.Instant
+	calls     []core.Call
+	responded []int
 }
 
 func (m *machine) Next() clock.Instant { return m.next }
@@ -27,8 +27,8 @@ func (m *machine) Wake(clock.Instant) {
 	}
 }
 
-func (m *machine) Answer(_ clock.Instant, store int, _ uint32, _ core.Answer) {
-	m.answered = append(m.answered, store)
+func (m *machine) OnResponse(_ clock.Instant, store int, _ uint32, _ core.Response) {
+	m.responded = append(m.responded, store)
 }
 
 func (m *machine) Calls() []core.Call { return m.AppendCalls(nil) }
@@ -56,9 +56,9 @@ func (s *stores) Send(ctx context.Context, store int, _ *core.Request) driver.Re
 	s.d.Unlock()
 	select {
 	case <-time.After(900 * time.Millisecond):
-		return driver.Reply{Answer: core.Answer{Outcome: core.Granted}, Healthy: true}
+		return driver.Reply{Response: core.Response{Outcome: core.Granted}, Healthy: true}
 	case <-ctx.Done():
-		return driver.Reply{Answer: core.Answer{Outcome: core.Unknown}, Err: ctx.Err()}
+		return driver.Reply{Response: core.Response{Outcome: core.Unknown}, Err: ctx.Err()}
 	}
 }
 
@@ -86,8 +86,8 @@ func TestDriverDeliversCallsAndResponses(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		d.Lock()
 		defer d.Unlock()
-		if slices.Sort(m.answered); !slices.Equal(m.answered, []int{0, 1, 2}) {
-			t.Errorf("responses from stores %v, want one from each", m.answered)
+		if slices.Sort(m.responded); !slices.Equal(m.responded, []int{0, 1, 2}) {
+			t.Errorf("responses from stores %v, want one from each", m.responded)
 		}
 		pool.Close()
 	})

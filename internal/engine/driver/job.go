@@ -34,8 +34,8 @@ func (s Sent) For(c *core.Call) Sent {
 	return s
 }
 
-// runAlone runs the job outside a pool.
-func (j job) runAlone() {
+// runUnpooled runs the job outside a pool.
+func (j job) runUnpooled() {
 	var limit alarm.Alarm
 	defer limit.Close()
 	j.run(&limit)
@@ -48,19 +48,19 @@ func (j job) run(limit *alarm.Alarm) {
 		case j.wake:
 			j, more = j.d.step(j.d.wakeMachine)
 		case j.reply != nil:
-			j, more = j.d.answered(j.sent, j.reply())
+			j, more = j.d.onResponse(j.sent, j.reply())
 		default:
 			ctx := limit.Set(j.base, j.request.Limit)
 			reply := j.sent.config.Transport.Send(ctx, j.sent.Store, &j.request)
 			limit.Stop()
-			j, more = j.d.answered(j.sent, reply)
+			j, more = j.d.onResponse(j.sent, reply)
 		}
 	}
 }
 
 // Finish handles the response to a call started by [Transport].Begin, on the calling goroutine.
 func (d *Driver) Finish(s Sent, r Reply) {
-	if next, ok := d.answered(s, r); ok {
+	if next, ok := d.onResponse(s, r); ok {
 		d.dispatch(next)
 	}
 }
@@ -71,19 +71,19 @@ func (d *Driver) FinishLater(s Sent, reply func() Reply) {
 	d.dispatch(job{d: d, reply: reply, sent: s})
 }
 
-// answered delivers a call's result to the machine.
-func (d *Driver) answered(s Sent, r Reply) (next job, ok bool) {
+// onResponse delivers a call's result to the machine.
+func (d *Driver) onResponse(s Sent, r Reply) (next job, ok bool) {
 	return d.step(func(now clock.Instant) {
 		if latency := s.config.Latency; latency != nil {
-			latency.ended(now, s.Store, now.Sub(s.At), r.Healthy)
+			latency.recordResult(now, s.Store, now.Sub(s.At), r.Healthy)
 		}
 		if s.config != d.config.Load() {
 			return // see Reconfigure
 		}
-		d.keep(now, s, r)
-		if s.config.OnAnswer != nil && s.Verb != core.Release {
-			s.config.OnAnswer(s.Store, r.Answer)
+		d.recordResponse(now, s, r)
+		if s.config.OnResponse != nil && s.Verb != core.Release {
+			s.config.OnResponse(s.Store, r.Response)
 		}
-		d.machine.Answer(now, s.Store, s.Seq, r.Answer)
+		d.machine.OnResponse(now, s.Store, s.Seq, r.Response)
 	})
 }

@@ -12,29 +12,29 @@ import (
 // determines the query order and the hedging delay, but never affects how a response is
 // interpreted.
 type Latency struct {
-	mu     sync.Mutex
-	stores int
-	learnt core.Health
+	mu        sync.Mutex
+	stores    int
+	estimates core.Health
 }
 
 // NewLatency returns a Latency for the given number of stores.
 func NewLatency(stores int) *Latency { return &Latency{stores: stores} }
 
-func (l *Latency) sent(now clock.Instant, store int) {
+func (l *Latency) recordSent(now clock.Instant, store int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.learnt.Sent(now, store)
+	l.estimates.RecordSent(now, store)
 }
 
-func (l *Latency) ended(now clock.Instant, store int, took time.Duration, healthy bool) {
+func (l *Latency) recordResult(now clock.Instant, store int, took time.Duration, healthy bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.learnt.Ended(now, store, took, healthy)
+	l.estimates.RecordResult(now, store, took, healthy)
 }
 
 // current returns the estimates at now.
 func (l *Latency) current(now clock.Instant) core.Latency {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.learnt.Latency(now, l.stores)
+	return l.estimates.Latency(now, l.stores)
 }

@@ -16,16 +16,16 @@ type NestedResult struct {
 	// Grant merges the members' grants conservatively. The mode is exclusive if any member cannot
 	// share. The reader count is the maximum, since a new reader reaches the members one at a time.
 	// The previous holder counts as expired if any member saw its vote expire.
-	Grant core.Answer
+	Grant core.Response
 }
 
 // nestedCall is one call of Forward.
 type nestedCall struct {
-	verb    core.Verb
-	machine *core.Quorum
-	answers []core.Answer // latest response of each member
-	done    chan struct{} // closed when the result is known
-	ended   bool          // done is closed
+	verb      core.Verb
+	machine   *core.Quorum
+	responses []core.Response // latest response of each member
+	done      chan struct{}   // closed when the result is known
+	ended     bool            // done is closed
 }
 
 // Forward sends the Acquire, Extend or Release request in quorum.Request to the members of a nested
@@ -36,13 +36,13 @@ type nestedCall struct {
 // the members' responses.
 func Forward(ctx context.Context, verb core.Verb, quorum core.Config, c Config, read func(*Driver, *core.Quorum)) (NestedResult, error) {
 	r, q := quorum.Request, core.NewQuorum(quorum)
-	call := &nestedCall{verb: verb, machine: q, answers: make([]core.Answer, c.Stores), done: make(chan struct{})}
-	c.OnAnswer = func(i int, a core.Answer) { call.answers[i] = a }
+	call := &nestedCall{verb: verb, machine: q, responses: make([]core.Response, c.Stores), done: make(chan struct{})}
+	c.OnResponse = func(i int, a core.Response) { call.responses[i] = a }
 	d := New(ctx, q, call, &c)
 	d.Do(func(now clock.Instant) {
 		switch verb {
 		case core.Acquire:
-			d.Learn(now)
+			d.UpdateLatency(now)
 			q.BeginAs(now, r.Owner.Attempt, r.Floor)
 		case core.Extend:
 			q.ExtendAs(now, r.Owner.Attempt, r.Floor, r.TTL)
@@ -81,18 +81,18 @@ func (c *nestedCall) Settled(clock.Instant) func() {
 func (c *nestedCall) decided() bool {
 	switch c.verb {
 	case core.Acquire:
-		return c.machine.Phase() != core.PhaseAsking
+		return c.machine.Phase() != core.PhaseAcquiring
 	case core.Extend:
 		active, won := c.machine.RoundState()
 		return won || !active
 	}
-	_, answered, _ := c.machine.ReleaseState()
-	return answered
+	_, responded, _ := c.machine.ReleaseState()
+	return responded
 }
 
 // result requires the caller to hold the driver's lock.
 func (c *nestedCall) result(r core.Request) NestedResult {
-	q, result := c.machine, NestedResult{Grant: core.Answer{Token: r.Floor, Mode: r.Mode}}
+	q, result := c.machine, NestedResult{Grant: core.Response{Token: r.Floor, Mode: r.Mode}}
 	g := &result.Grant
 	switch c.verb {
 	case core.Acquire:
@@ -103,7 +103,7 @@ func (c *nestedCall) result(r core.Request) NestedResult {
 	default:
 		result.Acknowledged, _, _ = q.ReleaseState()
 	}
-	for _, a := range c.answers {
+	for _, a := range c.responses {
 		if a.Outcome == core.Granted {
 			g.Mode, g.Readers, g.Previous = min(g.Mode, a.Mode), max(g.Readers, a.Readers), max(g.Previous, a.Previous)
 		}

@@ -20,29 +20,29 @@ type Scheduler struct {
 	clock clock.Clock
 	pool  *Pool
 
-	mu        sync.Mutex
-	heap      schedulerHeap
-	timer     *time.Timer  // fires for the top of the heap; created on first use
-	renewals  int          // renewals in progress that have not reached a quorum
-	waiting   renewalQueue // drivers that wait for a renewal slot; some may have given up
-	fills     int          // fills in progress
-	fillQueue []*Driver    // drivers that wait for a fill slot, oldest first; some may have given up
+	mu            sync.Mutex
+	heap          schedulerHeap
+	timer         *time.Timer  // fires for the top of the heap; created on first use
+	renewals      int          // renewals in progress that have not reached a quorum
+	waiting       renewalQueue // drivers that wait for a renewal slot; some may have given up
+	backfills     int          // backfills in progress
+	backfillQueue []*Driver    // drivers that wait for a backfill slot, oldest first; some may have given up
 }
 
 // maxRenewals limits concurrent renewals. With 50 ms round trips, it supports 100,000 leases with
 // a TTL of 30 s.
 const maxRenewals = 512
 
-// maxFills limits how many leases concurrently request the votes that their acquisition did not
-// need. Fills do not use renewal slots: a fill may wait for a hung store until the call times
+// maxBackfills limits how many leases concurrently request the votes that their acquisition did not
+// need. Backfills do not use renewal slots: a backfill may wait for a hung store until the call times
 // out, and must not delay renewals that the other stores could confirm.
-const maxFills = 256
+const maxBackfills = 256
 
 // maxSleep caps the timer's duration. Timers stop during suspend while the clock keeps running, so
 // this bounds how late an expired lease is detected.
 const maxSleep = time.Second
 
-// slotState tracks a driver's claim on a renewal slot or a fill slot.
+// slotState tracks a driver's claim on a renewal slot or a backfill slot.
 type slotState uint8
 
 const (
@@ -63,8 +63,8 @@ func NewScheduler(c clock.Clock, p *Pool) *Scheduler { return &Scheduler{clock: 
 func (s *Scheduler) set(d *Driver, next, urgent clock.Instant, renewing, filling bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !filling && d.fillSlot != noSlot {
-		s.endFill(d)
+	if !filling && d.backfillSlot != noSlot {
+		s.endBackfill(d)
 	}
 	switch {
 	case d.slot == slotTaken && !renewing:
@@ -103,35 +103,35 @@ func (s *Scheduler) throttled(d *Driver) bool {
 	return d.slot == slotWanted
 }
 
-// admitFill reports whether a driver may start its fill. If not, the driver is woken when it
+// admitBackfill reports whether a driver may start its backfill. If not, the driver is woken when it
 // gets a slot. The caller holds the driver's lock.
-func (s *Scheduler) admitFill(d *Driver) bool {
+func (s *Scheduler) admitBackfill(d *Driver) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case d.fillSlot != noSlot:
-	case s.fills < maxFills:
-		d.fillSlot = slotTaken
-		s.fills++
+	case d.backfillSlot != noSlot:
+	case s.backfills < maxBackfills:
+		d.backfillSlot = slotTaken
+		s.backfills++
 	default:
-		d.fillSlot = slotWanted
-		s.fillQueue = append(s.fillQueue, d)
+		d.backfillSlot = slotWanted
+		s.backfillQueue = append(s.backfillQueue, d)
 	}
-	return d.fillSlot == slotTaken
+	return d.backfillSlot == slotTaken
 }
 
-// endFill withdraws a driver's request for a fill slot, or passes its slot to the next driver.
-func (s *Scheduler) endFill(d *Driver) {
-	if d.fillSlot == slotTaken {
-		s.fills--
+// endBackfill withdraws a driver's request for a backfill slot, or passes its slot to the next driver.
+func (s *Scheduler) endBackfill(d *Driver) {
+	if d.backfillSlot == slotTaken {
+		s.backfills--
 	}
-	d.fillSlot = noSlot
-	for s.fills < maxFills && len(s.fillQueue) > 0 {
-		next := s.fillQueue[0]
-		s.fillQueue[0], s.fillQueue = nil, s.fillQueue[1:]
-		if next.fillSlot == slotWanted {
-			next.fillSlot = slotTaken
-			s.fills++
+	d.backfillSlot = noSlot
+	for s.backfills < maxBackfills && len(s.backfillQueue) > 0 {
+		next := s.backfillQueue[0]
+		s.backfillQueue[0], s.backfillQueue = nil, s.backfillQueue[1:]
+		if next.backfillSlot == slotWanted {
+			next.backfillSlot = slotTaken
+			s.backfills++
 			s.pool.run(job{d: next, wake: true})
 		}
 	}

@@ -140,7 +140,7 @@ func (c *change) Settled(now clock.Instant) func() {
 		c.working = true
 		c.workDue <- work{kind: kind, stores: stores, responsive: c.machine.Responsive(), members: c.machine.Members()}
 	}
-	stage, left := c.machine.Stage(), c.machine.Left(now)
+	stage, left := c.machine.Stage(), c.machine.Remaining(now)
 	progressed := c.OnProgress != nil && (stage != c.reportedStage || left > 0 && !c.reportedWaiting)
 	ends := c.machine.Settled() && !c.ended
 	if !progressed && !ends {
@@ -200,7 +200,7 @@ func (c *change) failure(foreign []string, done bool) error {
 		return errors.New("the change is already complete, so it cannot be abandoned; to return to the old set, start a change in the opposite direction")
 	case len(foreign) == 0:
 		return errors.New("the new set may already be in use, so this change cannot be abandoned; complete it, then change back")
-	case c.machine.Rival():
+	case c.machine.HasConflictingChange():
 		return fmt.Errorf("%s: another change from the same set is in progress or was interrupted; complete or abandon that change first", names)
 	}
 	return fmt.Errorf("%s %s to neither the old nor the new set; no further changes were made; "+
@@ -228,7 +228,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 		return reply
 	}
 	if send(); r.Verb == core.ReadSets && reply.Err == nil {
-		reply.Answer.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Answer.Sets, begin)
+		reply.Response.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Response.Sets, begin)
 		if t.abandons {
 			return t.addQuarantine(ctx, store, *r, reply)
 		}
@@ -239,7 +239,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 // addQuarantine adds a store's quarantine to its response to a survey. It skips a store that serves
 // neither the old nor the joint set, because a request would be rejected or would bind an empty store.
 func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Request, reply driver.Reply) driver.Reply {
-	sets := reply.Answer.Sets
+	sets := reply.Response.Sets
 	if r.Verb = core.ReadStep; !sets.Has(r.Set) {
 		r.Set = t.stores.Sets.From
 	}
@@ -250,6 +250,6 @@ func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Re
 	if step.Err != nil {
 		return step
 	}
-	reply.Answer.Step = step.Answer.Step
+	reply.Response.Step = step.Response.Step
 	return reply
 }

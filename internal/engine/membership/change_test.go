@@ -28,7 +28,7 @@ func (f *fakeStores) Send(_ context.Context, store int, r *core.Request) driver.
 	if r.Verb == core.Serve {
 		f.serves[store] = r.Serve.To
 	}
-	return driver.Reply{Answer: core.Answer{Outcome: core.Granted, Sets: f.serves[store]}}
+	return driver.Reply{Response: core.Response{Outcome: core.Granted, Sets: f.serves[store]}}
 }
 
 func TestRunStopsAtAStoreOfAThirdSet(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 func WriteQuorum(from, to Side, joint *topology.Set, members []core.Member) replica.Quorum {
 	_, old := from.Set.Within(joint)
 	_, new := to.Set.Within(joint)
-	opened := slices.ContainsFunc(members, func(m core.Member) bool { return m.Serves.Has(to.Fingerprint) || m.Serves.Committed() }) ||
-		new(func(i int) bool { return !members[i].Answered })
+	opened := slices.ContainsFunc(members, func(m core.Member) bool { return m.Sets.Has(to.Fingerprint) || m.Sets.Committed() }) ||
+		new(func(i int) bool { return !members[i].Responded })
 	return func(has func(int) bool) bool { return old(has) || opened && new(has) }
 }
 

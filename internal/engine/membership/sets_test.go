@@ -27,11 +27,11 @@ func TestWriteQuorumExcludesUnopenedNewSet(t *testing.T) {
 		b    core.Member
 		want bool
 	}{
-		"joined":  {core.Member{Answered: true, Serves: core.SetsOf(3)}, false},
-		"opened":  {core.Member{Answered: true, Serves: core.SetsOf(3, 2)}, true},
+		"joined":  {core.Member{Responded: true, Sets: core.SetsOf(3)}, false},
+		"opened":  {core.Member{Responded: true, Sets: core.SetsOf(3, 2)}, true},
 		"unknown": {core.Member{}, true},
 	} {
-		q := WriteQuorum(from, to, joint.Set, []core.Member{{Answered: true}, tc.b})
+		q := WriteQuorum(from, to, joint.Set, []core.Member{{Responded: true}, tc.b})
 		if old, got := q(core.Set(0b01).Has), q(core.Set(0b10).Has); !old || got != tc.want {
 			t.Errorf("%s: old = %v, new = %v, want true and %v", name, old, got, tc.want)
 		}

@@ -13,7 +13,7 @@ import (
 // their context is done.
 type Server interface {
 	replica.Server
-	ReadSets(ctx context.Context, r core.Request) (core.Answer, error)
+	ReadSets(ctx context.Context, r core.Request) (core.Response, error)
 }
 
 // Stores reads the state of a change from the members of its joint set.
@@ -34,7 +34,7 @@ func (s *Stores) values(server Server, set uint64, bulkLimit time.Duration) repl
 }
 
 // query returns the sets that a server serves, and whether it has the record that matters for them.
-func (s *Stores) query(ctx context.Context, server Server) (core.Answer, error) {
+func (s *Stores) query(ctx context.Context, server Server) (core.Response, error) {
 	begin := time.Now()
 	a, err := server.ReadSets(ctx, s.Request)
 	a.Retired = err == nil && s.hasRecord(ctx, server, a.Sets, begin)
@@ -64,16 +64,16 @@ func (s Stores) read(ctx context.Context, stores core.Set, enough func([]core.Me
 			indexes, servers = append(indexes, i), append(servers, server)
 		}
 	}
-	members := func(replies []fanout.Reply[core.Answer]) []core.Member {
+	members := func(replies []fanout.Reply[core.Response]) []core.Member {
 		all := make([]core.Member, len(s.Servers))
 		for n, r := range replies {
 			if r.Err == nil {
-				all[indexes[n]] = core.Member{Answered: true, Serves: r.Value.Sets, Retired: r.Value.Retired}
+				all[indexes[n]] = core.Member{Responded: true, Sets: r.Value.Sets, Retired: r.Value.Retired}
 			}
 		}
 		return all
 	}
-	return members(fanout.Until(ctx, s.Request.Limit, servers, s.query, func(r []fanout.Reply[core.Answer]) bool { return enough(members(r)) }))
+	return members(fanout.Until(ctx, s.Request.Limit, servers, s.query, func(r []fanout.Reply[core.Response]) bool { return enough(members(r)) }))
 }
 
 // Reading is the result of reading the stage of a change.
@@ -85,7 +85,7 @@ type Reading struct {
 // locate evaluates the responses for a client at a position.
 func (s *Stores) locate(at core.Position, members []core.Member) Reading {
 	sets := s.Sets
-	if s.OtherJoint != 0 && serving(members, s.OtherJoint).Len() > serving(members, sets.Joint).Len() {
+	if s.OtherJoint != 0 && configuredFor(members, s.OtherJoint).Len() > configuredFor(members, sets.Joint).Len() {
 		sets.Joint = s.OtherJoint
 	}
 	return Reading{core.Follower{Position: at}.Locate(sets, members), sets.Joint}
@@ -115,11 +115,11 @@ func (s *Stores) poll(ctx context.Context, at core.Position) Reading {
 }
 
 func responding(members []core.Member) core.Set {
-	return where(members, func(m core.Member) bool { return m.Answered })
+	return where(members, func(m core.Member) bool { return m.Responded })
 }
 
-func serving(members []core.Member, set uint64) core.Set {
-	return where(members, func(m core.Member) bool { return m.Serves.Has(set) })
+func configuredFor(members []core.Member, set uint64) core.Set {
+	return where(members, func(m core.Member) bool { return m.Sets.Has(set) })
 }
 
 func where(members []core.Member, f func(core.Member) bool) (stores core.Set) {

@@ -48,7 +48,9 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 	added := *c.Recovery
 	added.Stores = pick(c.Recovery.Stores, w.stores)
 	end := added.PrepareInit(ctx)
-	oldServed := func(members []core.Member) bool { return c.Stores.Sets.Old.Met(serving(members, c.From.Fingerprint)) }
+	oldServed := func(members []core.Member) bool {
+		return c.Stores.Sets.Old.Met(configuredFor(members, c.From.Fingerprint))
+	}
 	if !oldServed(c.Stores.read(ctx, c.old&w.responsive, oldServed)) {
 		return 0
 	}
@@ -66,7 +68,7 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 // readmit makes stores serve the joint set after a new quarantine, and returns those that do.
 func (c *change) readmit(ctx context.Context, w work) (readmitted core.Set) {
 	for i, s := range c.Recovery.Stores {
-		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.members[i].Serves) == nil {
+		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.members[i].Sets) == nil {
 			readmitted = readmitted.With(i)
 		}
 	}

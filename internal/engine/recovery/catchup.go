@@ -65,9 +65,9 @@ func (s *CatchUp) Run(ctx context.Context) {
 	before := c.ServedSets(ctx, leaves)
 	for range 3 { // update the lagging stores, then clear the marker on the others
 		now := c.ServedSets(ctx, leaves)
-		orders := core.CatchUp(met, c.Request.Set, c.Leaving, before, now, s.obsolete(ctx, now, core.Strays(met, c.Request.Set, s.Change, now)))
+		orders := core.CatchUp(met, c.Request.Set, c.OldFingerprint, before, now, s.obsolete(ctx, now, core.Strays(met, c.Request.Set, s.Change, now)))
 		var lagging []Store
-		todo := map[string]*core.ServeOrder{}
+		todo := map[string]*core.ServeRequest{}
 		for i := range orders {
 			if orders[i].To.N > 0 {
 				lagging, todo[leaves[i].Name()] = append(lagging, leaves[i]), &orders[i]
@@ -99,15 +99,15 @@ func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Sets) error
 	if outdated == between {
 		outdated = core.SetsOf(c.Request.Set) // a sharded store may have applied the last step in part
 	}
-	_, err := fanout.One(ctx, readmitRequests*r.Limit, s, func(ctx context.Context) (a core.Answer, err error) {
-		if err = s.Serve(ctx, r, &core.ServeOrder{From: outdated, To: between}); err == nil {
+	_, err := fanout.One(ctx, readmitRequests*r.Limit, s, func(ctx context.Context) (a core.Response, err error) {
+		if err = s.Serve(ctx, r, &core.ServeRequest{From: outdated, To: between}); err == nil {
 			a, err = s.ReadStep(ctx, r)
 		}
 		if err == nil {
-			err = s.Raise(ctx, r, core.RaiseOrder{Quarantine: a.Step.Quarantine, Forgotten: true})
+			err = s.Raise(ctx, r, core.RaiseRequest{Quarantine: a.Step.Quarantine, Forgotten: true})
 		}
 		if err == nil {
-			err = s.Serve(ctx, r, &core.ServeOrder{From: between, To: core.SetsOf(c.Request.Set)})
+			err = s.Serve(ctx, r, &core.ServeRequest{From: between, To: core.SetsOf(c.Request.Set)})
 		}
 		return a, err
 	})
@@ -121,14 +121,14 @@ func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays co
 	retired := func(set uint64) bool {
 		keys := []uint64{set, core.Abandoned(set), core.Readmitting(set), core.Abandoned(core.Readmitting(set))} // Readmitting is its own inverse
 		for leaf, m := range members {
-			if m.Serves.Has(own) && slices.ContainsFunc(keys, func(key uint64) bool { return s.IsRetired(ctx, leaf, key) }) {
+			if m.Sets.Has(own) && slices.ContainsFunc(keys, func(key uint64) bool { return s.IsRetired(ctx, leaf, key) }) {
 				return true
 			}
 		}
 		return false
 	}
 	for i, m := range members {
-		if strays.Has(i) && (m.Serves.Has(core.Readmitting(own)) || slices.ContainsFunc(m.Serves.Of[:m.Serves.N], retired)) {
+		if strays.Has(i) && (m.Sets.Has(core.Readmitting(own)) || slices.ContainsFunc(m.Sets.Of[:m.Sets.N], retired)) {
 			stores = stores.With(i)
 		}
 	}
@@ -143,7 +143,7 @@ func (c *Client) ServedSets(ctx context.Context, leaves []Store) []core.Member {
 	})
 	members := make([]core.Member, len(leaves))
 	for i, a := range replies {
-		members[i] = core.Member{Answered: a.Err == nil, Serves: a.Value}
+		members[i] = core.Member{Responded: a.Err == nil, Sets: a.Value}
 	}
 	return members
 }

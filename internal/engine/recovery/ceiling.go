@@ -28,7 +28,7 @@ type CeilingReader struct {
 // The scan need not be atomic, because the record is read again after it. A counter that was
 // dropped meanwhile is below the step of that second reading, and a data loss shows as another
 // quarantine or base.
-func (c CeilingReader) Read(ctx context.Context, s Store) (core.Answer, error) {
+func (c CeilingReader) Read(ctx context.Context, s Store) (core.Response, error) {
 	if rule, members := s.Members(); rule != nil {
 		return c.readNested(ctx, s.Name(), rule, members)
 	}
@@ -61,8 +61,8 @@ func (c CeilingReader) Read(ctx context.Context, s Store) (core.Answer, error) {
 }
 
 // readRecord gives up on an unresponsive store after the limit of one call, not that of a scan.
-func (c CeilingReader) readRecord(ctx context.Context, s Store) (core.Answer, error) {
-	a, err := fanout.One(ctx, c.Request.Limit, s, func(ctx context.Context) (core.Answer, error) { return s.ReadStep(ctx, c.Request) })
+func (c CeilingReader) readRecord(ctx context.Context, s Store) (core.Response, error) {
+	a, err := fanout.One(ctx, c.Request.Limit, s, func(ctx context.Context) (core.Response, error) { return s.ReadStep(ctx, c.Request) })
 	if err != nil {
 		a.Outcome = s.Outcome(err)
 	}
@@ -70,14 +70,14 @@ func (c CeilingReader) readRecord(ctx context.Context, s Store) (core.Answer, er
 }
 
 // readAll reads stores concurrently.
-func (c CeilingReader) readAll(ctx context.Context, stores []Store) []fanout.Reply[core.Answer] {
+func (c CeilingReader) readAll(ctx context.Context, stores []Store) []fanout.Reply[core.Response] {
 	return fanout.All(ctx, c.Request.Limit+c.ScanLimit, stores, c.Read)
 }
 
 // readNested reads a nested set as one store, which remembers its tokens if a quorum of its
 // members does.
-func (c CeilingReader) readNested(ctx context.Context, name string, rule *core.Rule, members []Store) (core.Answer, error) {
-	a := core.Answer{Outcome: core.Granted}
+func (c CeilingReader) readNested(ctx context.Context, name string, rule *core.Rule, members []Store) (core.Response, error) {
+	a := core.Response{Outcome: core.Granted}
 	var voting, silent core.Set
 	var errs []error
 	c.Request.Limit /= 2 // an unresponsive member must not use up the timeout of the whole set
@@ -94,7 +94,7 @@ func (c CeilingReader) readNested(ctx context.Context, name string, rule *core.R
 	switch {
 	case rule.Met(voting):
 	case rule.Met(voting | silent):
-		return core.Answer{Outcome: core.Unknown}, errors.Join(errs...)
+		return core.Response{Outcome: core.Unknown}, errors.Join(errs...)
 	default:
 		a.Step.Quarantine = name
 	}

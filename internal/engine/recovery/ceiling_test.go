@@ -35,7 +35,9 @@ func TestNestedSetIsQuarantinedOnlyIfQuorumLostData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		set := &fakeStore{name: "set", rule: f.Set.Rule, members: f.Stores}
-		read := func() (core.Answer, error) { return CeilingReader{f.Request, time.Second, nil}.Read(t.Context(), set) }
+		read := func() (core.Response, error) {
+			return CeilingReader{f.Request, time.Second, nil}.Read(t.Context(), set)
+		}
 		f.stores[0].step.Quarantine = "q"
 		if a, err := read(); err != nil || a.Step.Quarantine != "" || a.Step.Step != 5 {
 			t.Errorf("one member in quarantine: %+v, %v", a.Step, err)

@@ -38,7 +38,7 @@ func (c *Client) slowRequest() core.Request {
 // Survey reads every store's record. It uses SlowLimit rather than the call timeout, so that it
 // does not miss a slow store that has data.
 func (c *Client) Survey(ctx context.Context) *Survey {
-	replies := fanout.All(ctx, c.SlowLimit, c.Stores, func(ctx context.Context, m Store) (core.Answer, error) {
+	replies := fanout.All(ctx, c.SlowLimit, c.Stores, func(ctx context.Context, m Store) (core.Response, error) {
 		return m.ReadStep(ctx, c.slowRequest())
 	})
 	s := &Survey{Records: make([]Record, len(c.Stores))}
@@ -71,7 +71,7 @@ func (c *Client) Survey(ctx context.Context) *Survey {
 func (c *Client) PrepareInit(ctx context.Context) func(context.Context, Store) error {
 	request := c.slowRequest()
 	reader := CeilingReader{Request: request, ScanLimit: core.ScanLimit, Report: c.Report}
-	records := map[string]fanout.Reply[core.Answer]{}
+	records := map[string]fanout.Reply[core.Response]{}
 	var ceiling int64
 	for i, r := range reader.readAll(ctx, c.Stores) {
 		records[c.Stores[i].Name()], ceiling = r, max(ceiling, r.Value.Step.DistinctBound())
@@ -81,7 +81,7 @@ func (c *Client) PrepareInit(ctx context.Context) func(context.Context, Store) e
 		if err != nil || step.Quarantine == "" {
 			return err
 		}
-		order := core.RaiseOrder{Quarantine: step.Quarantine, Step: step.Step, Fresh: true}
+		order := core.RaiseRequest{Quarantine: step.Quarantine, Step: step.Step, Fresh: true}
 		if step.Clock > 0 {
 			order.Ceiling = ceiling
 		}
@@ -101,7 +101,7 @@ func (c *Client) Quarantine(ctx context.Context, s Store) error {
 	if err != nil || a.Step.Quarantine != "" {
 		return err
 	}
-	return s.Raise(ctx, c.slowRequest(), core.RaiseOrder{Forgotten: true})
+	return s.Raise(ctx, c.slowRequest(), core.RaiseRequest{Forgotten: true})
 }
 
 // Apply runs op concurrently for the named stores or, without names, for all that have a record.

@@ -38,7 +38,7 @@ func TestInitRaisesNamedStoresAboveHighestToken(t *testing.T) {
 	if err := errors.Join(f.Apply(t.Context(), []string{"a", "c"}, f.PrepareInit(t.Context()))...); err != nil {
 		t.Fatal(err)
 	}
-	want := []core.RaiseOrder{{Quarantine: "q", Fresh: true, Ceiling: f.stores[2].step.Bound()}}
+	want := []core.RaiseRequest{{Quarantine: "q", Fresh: true, Ceiling: f.stores[2].step.Bound()}}
 	if !slices.Equal(f.stores[0].raised, want) || len(f.stores[1].raised)+len(f.stores[2].raised) > 0 {
 		t.Errorf("orders = %+v, %+v, %+v; want only %+v for the first store", f.stores[0].raised, f.stores[1].raised, f.stores[2].raised, want)
 	}

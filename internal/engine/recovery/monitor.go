@@ -24,7 +24,7 @@ type Values interface {
 }
 
 // Monitor ends quarantines in the background, using the strategy of each store's immediate parent
-// set. It has no goroutine; each refill is a timer-driven state machine.
+// set. It has no goroutine; each recovery is a timer-driven state machine.
 type Monitor struct {
 	client  *Client
 	values  Values
@@ -35,14 +35,14 @@ type Monitor struct {
 	mu          sync.Mutex
 	paused      bool
 	checkedAt   clock.Instant
-	running     map[int]*refill // by leaf
-	quarantined map[int]bool    // leaves known to be quarantined
+	running     map[int]*storeRecovery // by leaf
+	quarantined map[int]bool           // leaves known to be quarantined
 }
 
 // NewMonitor returns an idle Monitor. connect returns the configuration of a driver that sends
 // requests to the members of the client's set or of a nested one.
 func NewMonitor(c *Client, values Values, connect func(*topology.Set) *driver.Config) *Monitor {
-	q := &Monitor{client: c, values: values, connect: connect, closed: make(chan struct{}), running: map[int]*refill{}, quarantined: map[int]bool{}}
+	q := &Monitor{client: c, values: values, connect: connect, closed: make(chan struct{}), running: map[int]*storeRecovery{}, quarantined: map[int]bool{}}
 	for leaf, s := range c.Stores {
 		if s.Traits().mayBeQuarantined() {
 			q.watched = append(q.watched, leaf)
@@ -71,7 +71,7 @@ func (q *Monitor) CheckAll(now clock.Instant) {
 	}
 }
 
-// StartAll starts the refill of every store that can be quarantined.
+// StartAll starts the recovery of every store that can be quarantined.
 func (q *Monitor) StartAll() {
 	for _, leaf := range q.watched {
 		q.Start(leaf)
@@ -98,7 +98,7 @@ func (q *Monitor) EndNow(ctx context.Context) {
 				return
 			}
 			r.waiting = append(r.waiting, done)
-			if r.machine.Stage() == core.RefillResting {
+			if r.machine.Stage() == core.RecoveryWaiting {
 				r.machine.Start(now)
 			}
 		})
@@ -114,22 +114,22 @@ func (q *Monitor) EndNow(ctx context.Context) {
 	}
 }
 
-// Confirmed reports whether a refill has found a leaf in a quarantine that it could not end.
+// Confirmed reports whether a recovery has found a leaf in a quarantine that it could not end.
 func (q *Monitor) Confirmed(leaf int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.quarantined[leaf]
 }
 
-// refill is the recovery of one quarantined store.
-type refill struct {
+// storeRecovery is the recovery of one quarantined store.
+type storeRecovery struct {
 	monitor     *Monitor
 	leaf        int
 	d           *driver.Driver
-	machine     *core.Refill
-	quarantined bool // confirmed by the store; refills are also started as checks
+	machine     *core.Recovery
+	quarantined bool // confirmed by the store; recoveries are also started as checks
 	stopped     bool // by SetPaused
-	raised      bool // this refill has tried to end the quarantine
+	raised      bool // this recovery has tried to end the quarantine
 	reportedAt  clock.Instant
 	waiting     []chan struct{} // closed once the store votes, or cannot leave quarantine yet
 }
@@ -137,7 +137,7 @@ type refill struct {
 // repeatStuckReport is how often a store that cannot leave quarantine is reported.
 const repeatStuckReport = time.Minute
 
-// Start starts a store's refill unless one is in progress.
+// Start starts a store's recovery unless one is in progress.
 func (q *Monitor) Start(leaf int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -145,7 +145,7 @@ func (q *Monitor) Start(leaf int) {
 		return
 	}
 	at := q.client.Set.Leaves[leaf]
-	r := &refill{monitor: q, leaf: leaf, machine: core.NewRefill(core.RefillConfig{
+	r := &storeRecovery{monitor: q, leaf: leaf, machine: core.NewRecovery(core.RecoveryConfig{
 		Rule: at.Parent.Rule, Store: at.Member, CallLimit: q.client.Request.Limit, ScanLimit: core.ScanLimit,
 		Request: core.Request{MaxTTL: q.client.Request.MaxTTL, Set: q.client.Request.Set},
 		Unused:  q.client.TrustsUnused(at.Parent),
@@ -157,27 +157,27 @@ func (q *Monitor) Start(leaf int) {
 }
 
 // Observed implements [driver.Owner].
-func (r *refill) Observed() bool { return false }
+func (r *storeRecovery) Observed() bool { return false }
 
-// Settled reports a store that was found in quarantine, and ends the refill when the
+// Settled reports a store that was found in quarantine, and ends the recovery when the
 // store votes.
-func (r *refill) Settled(now clock.Instant) func() {
+func (r *storeRecovery) Settled(now clock.Instant) func() {
 	q, name := r.monitor, r.monitor.client.Stores[r.leaf].Name()
 	stage := r.machine.Stage()
 	r.restoreValues(stage)
-	if stage == core.RefillDone || stage == core.RefillResting {
+	if stage == core.RecoveryDone || stage == core.RecoveryWaiting {
 		r.notifyWaiting()
 	}
 	switch {
-	case stage == core.RefillDone:
-		quarantined, alone := r.quarantined, r.machine.Alone()
+	case stage == core.RecoveryDone:
+		quarantined, alone := r.quarantined, r.machine.WithoutQuorum()
 		return func() { q.finish(r, name, quarantined, alone) }
-	case stage == core.RefillResting && r.machine.Quarantined():
+	case stage == core.RecoveryWaiting && r.machine.Quarantined():
 		if r.quarantined && (!r.machine.Stuck() && !r.machine.Mismatched() || now.Sub(r.reportedAt) < repeatStuckReport) {
 			return nil
 		}
 		r.quarantined, r.reportedAt = true, now
-		e := Notice{Kind: Quarantined, Store: name, Left: r.machine.Left(now)}
+		e := Notice{Kind: Quarantined, Store: name, Left: r.machine.Remaining(now)}
 		if r.machine.Mismatched() {
 			e.Err = fmt.Errorf("store %q stays in quarantine because another store is configured for a different set; "+
 				"check this client's configuration, complete any membership change, or erase the other store", name)
@@ -194,25 +194,25 @@ func (r *refill) Settled(now clock.Instant) func() {
 }
 
 // restoreValues starts the second part of a store's recovery, once it votes again.
-func (r *refill) restoreValues(stage core.RefillStage) {
+func (r *storeRecovery) restoreValues(stage core.RecoveryStage) {
 	q := r.monitor
 	switch {
 	case len(q.client.Stores) == 1 && !q.client.Stores[0].Traits().LosesData:
 		// There is nothing to copy, and no reason to suspect a loss.
-	case stage == core.RefillRaising:
-		if r.raised = true; r.machine.Alone() {
+	case stage == core.RecoveryRaising:
+		if r.raised = true; r.machine.WithoutQuorum() {
 			q.values.RecoveredWithoutQuorum(r.leaf)
 		}
-	case stage == core.RefillDone && (r.quarantined || r.raised):
+	case stage == core.RecoveryDone && (r.quarantined || r.raised):
 		q.values.Start()
 	}
 }
 
-// finish ends the refill of a store that votes again.
-func (q *Monitor) finish(r *refill, name string, quarantined, alone bool) {
+// finish ends the recovery of a store that votes again.
+func (q *Monitor) finish(r *storeRecovery, name string, quarantined, alone bool) {
 	r.d.Stop()
 	q.mu.Lock()
-	current := q.running[r.leaf] == r // false if a late response finishes the refill again
+	current := q.running[r.leaf] == r // false if a late response finishes the recovery again
 	if current {
 		delete(q.running, r.leaf)
 		delete(q.quarantined, r.leaf)
@@ -252,13 +252,13 @@ func (q *Monitor) isClosed() bool {
 	}
 }
 
-// SetPaused stops all refills and prevents new ones, or allows them again. A client pauses the Monitor
+// SetPaused stops all recoveries and prevents new ones, or allows them again. A client pauses the Monitor
 // of a set that it has left, because its requests would bind an empty store to that set.
 func (q *Monitor) SetPaused(paused bool) {
 	q.mu.Lock()
-	var stopped map[int]*refill
+	var stopped map[int]*storeRecovery
 	if q.paused = paused; paused {
-		stopped, q.running, q.checkedAt = q.running, map[int]*refill{}, 0
+		stopped, q.running, q.checkedAt = q.running, map[int]*storeRecovery{}, 0
 		clear(q.quarantined)
 	}
 	q.mu.Unlock()
@@ -272,14 +272,14 @@ func (q *Monitor) SetPaused(paused bool) {
 }
 
 // notifyWaiting wakes the callers of EndNow. The caller holds the driver's lock.
-func (r *refill) notifyWaiting() {
+func (r *storeRecovery) notifyWaiting() {
 	for _, done := range r.waiting {
 		close(done)
 	}
 	r.waiting = nil
 }
 
-// Close stops all refills. Calls in flight are bounded by their timeouts.
+// Close stops all recoveries. Calls in flight are bounded by their timeouts.
 func (q *Monitor) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

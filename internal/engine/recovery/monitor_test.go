@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-func (q *Monitor) refills() int {
+func (q *Monitor) recoveries() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.running)
@@ -53,7 +53,7 @@ func TestLateResponseDoesNotEndAnotherRecovery(t *testing.T) {
 		synctest.Wait()
 		close(gate)
 		synctest.Wait()
-		if n := m.refills(); n != 1 {
+		if n := m.recoveries(); n != 1 {
 			t.Errorf("%d stores are recovering, want 1", n)
 		}
 		m.Close()

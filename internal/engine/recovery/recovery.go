@@ -1,7 +1,7 @@
 // Package recovery returns stores to service.
 //
 // A store that may have lost votes is quarantined: it does not vote until all votes that it could
-// have granted have expired and it has caught up with the other stores' tokens. [core.Refill]
+// have granted have expired and it has caught up with the other stores' tokens. [core.Recovery]
 // implements that protocol, and [Monitor] runs it when needed. [CeilingReader] finds the token from
 // which a store resumes. [Client.Survey] and [Client.PrepareInit] let an operator end quarantines
 // early, and [CatchUp] updates stores that missed a membership change.
@@ -25,11 +25,11 @@ type Store interface {
 	// Members returns the rule and the members of a nested set, and nil for any other store.
 	Members() (*core.Rule, []Store)
 	// ReadStep reads the store's record. A store without one reports that it votes.
-	ReadStep(ctx context.Context, r core.Request) (core.Answer, error)
-	Raise(ctx context.Context, r core.Request, o core.RaiseOrder) error
+	ReadStep(ctx context.Context, r core.Request) (core.Response, error)
+	Raise(ctx context.Context, r core.Request, o core.RaiseRequest) error
 	HighestCounter(ctx context.Context, r core.Request) (int64, error)
-	ReadSets(ctx context.Context, r core.Request) (core.Answer, error)
-	Serve(ctx context.Context, r core.Request, o *core.ServeOrder) error
+	ReadSets(ctx context.Context, r core.Request) (core.Response, error)
+	Serve(ctx context.Context, r core.Request, o *core.ServeRequest) error
 }
 
 // Traits are the properties of a store that affect its recovery.
@@ -46,19 +46,19 @@ func (t Traits) mayBeQuarantined() bool { return t.LosesData || t.HasRecord && t
 
 // Client is one client's view of a set of stores.
 type Client struct {
-	Set       *topology.Set
-	Stores    []Store       // one for each leaf of Set
-	Request   core.Request  // the MaxTTL, Set and Limit of every request
-	SlowLimit time.Duration // timeout of the calls that must not miss a slow store
-	Leaving   uint64        // for a joint set, the fingerprint of the old set; otherwise 0
-	Clock     clock.Clock
-	Report    func(Notice)
+	Set            *topology.Set
+	Stores         []Store       // one for each leaf of Set
+	Request        core.Request  // the MaxTTL, Set and Limit of every request
+	SlowLimit      time.Duration // timeout of the calls that must not miss a slow store
+	OldFingerprint uint64        // for a joint set, the fingerprint of the old set; otherwise 0
+	Clock          clock.Clock
+	Report         func(Notice)
 }
 
 // TrustsUnused reports whether a set's stores may vote immediately if they all prove to be unused.
 // That is unsafe for a nested set, which cannot see the other stores, and for a joint set, whose
 // old stores are in use.
-func (c *Client) TrustsUnused(set *topology.Set) bool { return set == c.Set && c.Leaving == 0 }
+func (c *Client) TrustsUnused(set *topology.Set) bool { return set == c.Set && c.OldFingerprint == 0 }
 
 // Notice reports the progress of a recovery.
 type Notice struct {

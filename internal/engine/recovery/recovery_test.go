@@ -32,7 +32,7 @@ type fakeStore struct {
 	gate   chan struct{} // if set, ReadStep waits for it and ignores its context
 	scan   func() (int64, error)
 	reads  int
-	raised []core.RaiseOrder
+	raised []core.RaiseRequest
 }
 
 func (s *fakeStore) with(f func()) {
@@ -57,20 +57,20 @@ func (s *fakeStore) Outcome(err error) core.Outcome {
 	return core.Unknown
 }
 
-func (s *fakeStore) ReadStep(context.Context, core.Request) (a core.Answer, err error) {
+func (s *fakeStore) ReadStep(context.Context, core.Request) (a core.Response, err error) {
 	var gate chan struct{}
 	s.with(func() { s.reads++; gate = s.gate })
 	if gate != nil {
 		<-gate
 	}
-	s.with(func() { a, err = core.Answer{Outcome: s.Outcome(s.err), Step: s.step}, s.err })
+	s.with(func() { a, err = core.Response{Outcome: s.Outcome(s.err), Step: s.step}, s.err })
 	if a.Step.Quarantine != "" && !a.Step.Over {
 		a.Left = time.Minute
 	}
 	return a, err
 }
 
-func (s *fakeStore) Raise(_ context.Context, _ core.Request, o core.RaiseOrder) error {
+func (s *fakeStore) Raise(_ context.Context, _ core.Request, o core.RaiseRequest) error {
 	s.with(func() {
 		if s.raised, s.step.Quarantine = append(s.raised, o), ""; o.Forgotten {
 			s.step.Quarantine = "declared"
@@ -81,12 +81,12 @@ func (s *fakeStore) Raise(_ context.Context, _ core.Request, o core.RaiseOrder) 
 
 func (s *fakeStore) HighestCounter(context.Context, core.Request) (int64, error) { return s.scan() }
 
-func (s *fakeStore) ReadSets(context.Context, core.Request) (a core.Answer, err error) {
+func (s *fakeStore) ReadSets(context.Context, core.Request) (a core.Response, err error) {
 	s.with(func() { a.Sets, err = s.sets, s.err })
 	return a, err
 }
 
-func (s *fakeStore) Serve(_ context.Context, _ core.Request, o *core.ServeOrder) error {
+func (s *fakeStore) Serve(_ context.Context, _ core.Request, o *core.ServeRequest) error {
 	s.with(func() { s.sets = o.To })
 	return nil
 }
@@ -138,10 +138,10 @@ func (f *fixture) Start() {
 
 func (f *fixture) Send(ctx context.Context, store int, r *core.Request) driver.Reply {
 	if r.Verb == core.Raise {
-		return driver.Reply{Answer: core.Answer{Outcome: core.Granted}, Err: f.stores[store].Raise(ctx, *r, r.Raise)}
+		return driver.Reply{Response: core.Response{Outcome: core.Granted}, Err: f.stores[store].Raise(ctx, *r, r.Raise)}
 	}
 	a, err := f.stores[store].ReadStep(ctx, *r)
-	return driver.Reply{Answer: a, Err: err}
+	return driver.Reply{Response: a, Err: err}
 }
 
 func (f *fixture) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Set {

@@ -54,7 +54,7 @@ func (u *Operation) Run(ctx context.Context) error {
 	calls := context.WithoutCancel(ctx) // client libraries may close the connection of a canceled call
 	running, stop := context.WithCancel(calls)
 	defer stop()
-	replies := make(chan fanout.Reply[core.ValueAnswer], len(u.Servers))
+	replies := make(chan fanout.Reply[core.ValueResponse], len(u.Servers))
 	for u.Register.Stage() == core.RegisterActive {
 		for _, c := range u.Register.Calls() {
 			u.Results[c.Store].pending, u.Results[c.Store].sent = true, now()
@@ -62,7 +62,7 @@ func (u *Operation) Run(ctx context.Context) error {
 			go func() { // ends with the response or the timeout
 				ctx, cancel := context.WithTimeout(calls, limit)
 				defer cancel()
-				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (core.ValueAnswer, error) {
+				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (core.ValueResponse, error) {
 					a, err := swapValue(ctx, s, u.Request, c.Old, c.Put)
 					if err == nil && !a.Complete && u.awaitRaise(running, s) {
 						return swapValue(ctx, s, u.Request, c.Old, c.Put)
@@ -129,7 +129,7 @@ func (u *Operation) failOverdue(now clock.Instant) {
 	}
 }
 
-func (u *Operation) onReply(r fanout.Reply[core.ValueAnswer]) {
+func (u *Operation) onReply(r fanout.Reply[core.ValueResponse]) {
 	u.Results[r.Store] = Result{Outcome: u.Servers[r.Store].Outcome(r.Err), Err: r.Err, Took: r.Took}
 	if r.Err != nil {
 		u.Register.Fail(r.Store)
@@ -139,5 +139,5 @@ func (u *Operation) onReply(r fanout.Reply[core.ValueAnswer]) {
 		u.Incomplete = true
 		u.Results[r.Store] = Result{Outcome: core.Quarantined, Err: ErrIncomplete, Took: r.Took}
 	}
-	u.Register.Answer(r.Store, r.Value)
+	u.Register.OnResponse(r.Store, r.Value)
 }

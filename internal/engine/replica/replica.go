@@ -30,7 +30,7 @@ type Store interface {
 	Name() string
 	Epoch(ctx context.Context) (Epoch, error)
 	// Swap replaces old with put, and returns the resulting value. It only reads if they are equal.
-	Swap(ctx context.Context, key string, old, put core.Value) (core.ValueAnswer, error)
+	Swap(ctx context.Context, key string, old, put core.Value) (core.ValueResponse, error)
 	// Keys returns one page of the keys that have a value, in any order. from is empty for the first
 	// page, and next is empty after the last.
 	Keys(ctx context.Context, from string) (keys []string, next string, err error)
@@ -130,7 +130,7 @@ func readState(ctx context.Context, store Store) (state, error) {
 	return state{Epoch: epoch, complete: a.Complete, record: decodeRecord(a.Value)}, err
 }
 
-func read(ctx context.Context, store Store, key string) (core.ValueAnswer, error) {
+func read(ctx context.Context, store Store, key string) (core.ValueResponse, error) {
 	return store.Swap(ctx, key, core.Value{}, core.Value{})
 }
 
@@ -211,11 +211,11 @@ func (s *Set) copyKey(ctx context.Context, v survey, key string, targets []int) 
 }
 
 // swap retries once, so that a single lost request does not abort a long copy.
-func (s *Set) swap(ctx context.Context, i int, key string, old, put core.Value) (a core.ValueAnswer, err error) {
+func (s *Set) swap(ctx context.Context, i int, key string, old, put core.Value) (a core.ValueResponse, err error) {
 	for range 2 {
 		if a, err = s.Stores[i].Swap(ctx, key, old, put); err == nil {
 			return a, nil
 		}
 	}
-	return core.ValueAnswer{}, fmt.Errorf("copy %q: %w", key, err)
+	return core.ValueResponse{}, fmt.Errorf("copy %q: %w", key, err)
 }

@@ -31,16 +31,16 @@ func (s *fakeStore) Epoch(context.Context) (Epoch, error) {
 	return Epoch{Base: s.base, Server: fmt.Sprint(s.restarted)}, err
 }
 
-func (s *fakeStore) Swap(_ context.Context, key string, old, put core.Value) (core.ValueAnswer, error) {
+func (s *fakeStore) Swap(_ context.Context, key string, old, put core.Value) (core.ValueResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.before(key); err != nil {
-		return core.ValueAnswer{}, err
+		return core.ValueResponse{}, err
 	}
 	if s.values[key] == old && put != old {
 		s.values[key] = put
 	}
-	return core.ValueAnswer{Value: s.values[key], Complete: s.complete()}, nil
+	return core.ValueResponse{Value: s.values[key], Complete: s.complete()}, nil
 }
 
 func (s *fakeStore) Keys(_ context.Context, from string) (keys []string, next string, err error) {

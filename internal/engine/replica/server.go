@@ -19,7 +19,7 @@ type Server interface {
 	// Unsupported reports whether err means that the server is not set up for values.
 	Unsupported(err error) bool
 	HasRecord() bool // it supports ReadStep
-	ReadStep(ctx context.Context, r core.Request) (core.Answer, error)
+	ReadStep(ctx context.Context, r core.Request) (core.Response, error)
 	SwapValue(ctx context.Context, r core.Request, old, put string) (now string, complete bool, err error)
 	ListValues(ctx context.Context, r core.Request, from string) (keys []string, next string, err error)
 	CompleteValues(ctx context.Context, r core.Request, base int64) error
@@ -41,16 +41,16 @@ func (s *serverStore) Epoch(ctx context.Context) (Epoch, error) {
 	if !s.HasRecord() {
 		return Epoch{}, nil
 	}
-	a, err := call(ctx, s.request.Limit, s, func(ctx context.Context) (core.Answer, error) { return s.ReadStep(ctx, s.request) })
+	a, err := call(ctx, s.request.Limit, s, func(ctx context.Context) (core.Response, error) { return s.ReadStep(ctx, s.request) })
 	return Epoch{Base: a.Step.Base, Quarantined: a.Step.Quarantine != "", Elapsed: a.Step.Over, Server: a.Server}, err
 }
 
-func (s *serverStore) Swap(ctx context.Context, key string, old, put core.Value) (core.ValueAnswer, error) {
+func (s *serverStore) Swap(ctx context.Context, key string, old, put core.Value) (core.ValueResponse, error) {
 	r := s.request
 	if r.Key = key; key != RecordKey {
 		r.Limit = s.bulkLimit
 	}
-	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (core.ValueAnswer, error) { return swapValue(ctx, s, r, old, put) })
+	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (core.ValueResponse, error) { return swapValue(ctx, s, r, old, put) })
 	if s.Unsupported(err) {
 		err = errors.Join(ErrUnsupported, err)
 	}
@@ -87,14 +87,14 @@ func call[T any](ctx context.Context, limit time.Duration, s Server, f func(cont
 }
 
 // swapValue performs a compare-and-swap on one server, or a read if old equals put.
-func swapValue(ctx context.Context, s Server, r core.Request, old, put core.Value) (core.ValueAnswer, error) {
+func swapValue(ctx context.Context, s Server, r core.Request, old, put core.Value) (core.ValueResponse, error) {
 	r.Keep = max(time.Until(time.Unix(put.Until, 0)), time.Second)
 	text, complete, err := s.SwapValue(ctx, r, encodeValue(old), encodeValue(put))
 	if err != nil {
-		return core.ValueAnswer{}, err
+		return core.ValueResponse{}, err
 	}
 	v, err := decodeValue(text)
-	return core.ValueAnswer{Value: v, Complete: complete}, err
+	return core.ValueResponse{Value: v, Complete: complete}, err
 }
 
 // encodeValue returns the stored format of a value: "TOKEN SEQ NONCE UNTIL TEXT".

@@ -14,8 +14,8 @@ type RecordReader interface {
 	fanout.Store
 	HasRecord() bool // it supports ReadStep
 	HasSets() bool   // it supports ReadSets
-	ReadStep(ctx context.Context, r core.Request) (core.Answer, error)
-	ReadSets(ctx context.Context, r core.Request) (core.Answer, error)
+	ReadStep(ctx context.Context, r core.Request) (core.Response, error)
+	ReadSets(ctx context.Context, r core.Request) (core.Response, error)
 }
 
 // ReadQuarantines sets the remaining time of each quarantined store in states. It marks the stores
@@ -30,7 +30,7 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 		}
 		inUse = inUse || !s.Failed && !s.Quarantine
 	}
-	replies := fanout.All(ctx, r.Limit, stores, func(ctx context.Context, s RecordReader) (core.Answer, error) {
+	replies := fanout.All(ctx, r.Limit, stores, func(ctx context.Context, s RecordReader) (core.Response, error) {
 		return e.readQuarantine(ctx, r, s, inUse)
 	})
 	errs, overdue := map[int]error{}, map[int]time.Duration{}
@@ -51,8 +51,8 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 // readQuarantine reads the record of a quarantined store. ReadStep would bind an empty store to
 // this set, which may be misconfigured. So unless another store shows that the set is in use, an
 // empty store is left alone and its quarantine starts with the first acquisition.
-func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordReader, inUse bool) (core.Answer, error) {
-	unknown := core.Answer{Step: core.StepReading{Quarantine: "not begun"}, Left: e.MaxTTL}
+func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordReader, inUse bool) (core.Response, error) {
+	unknown := core.Response{Step: core.StepReading{Quarantine: "not begun"}, Left: e.MaxTTL}
 	if s.HasSets() && !inUse {
 		if a, err := s.ReadSets(ctx, r); err != nil || a.Sets.N == 0 {
 			return unknown, err
@@ -65,7 +65,7 @@ func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordR
 }
 
 // addStuckTime accounts for elapsed quarantines that cannot end yet: either an unresponsive store
-// may know higher tokens, or a store has a configuration mismatch and no quorum votes; see [core.Refill].
+// may know higher tokens, or a store has a configuration mismatch and no quorum votes; see [core.Recovery].
 // overdue holds the time since each quarantine elapsed.
 func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 	if e.Set.Nested() {
@@ -97,7 +97,7 @@ func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 }
 
 // skipUnused sets the remaining time to 0 if the stores were never used, so that the next
-// acquisition ends their quarantines; see [core.Refill].
+// acquisition ends their quarantines; see [core.Recovery].
 func (e Evaluator) skipUnused(states []Store) {
 	if !e.TrustsUnused || e.Set.Nested() {
 		return

@@ -10,21 +10,21 @@ import (
 )
 
 // record is a quarantined store. It is empty unless it has a reading.
-type record struct{ reading *core.Answer }
+type record struct{ reading *core.Response }
 
 func (record) Name() string               { return "store" }
 func (record) Outcome(error) core.Outcome { return core.Granted }
 func (record) HasRecord() bool            { return true }
 func (record) HasSets() bool              { return true }
 
-func (r record) ReadStep(context.Context, core.Request) (core.Answer, error) {
+func (r record) ReadStep(context.Context, core.Request) (core.Response, error) {
 	if r.reading == nil {
-		return core.Answer{}, errors.New("ReadStep bound an empty store to the set")
+		return core.Response{}, errors.New("ReadStep bound an empty store to the set")
 	}
 	return *r.reading, nil
 }
 
-func (r record) ReadSets(context.Context, core.Request) (a core.Answer, _ error) {
+func (r record) ReadSets(context.Context, core.Request) (a core.Response, _ error) {
 	if r.reading != nil {
 		a.Sets = core.SetsOf(1)
 	}
@@ -33,11 +33,11 @@ func (r record) ReadSets(context.Context, core.Request) (a core.Answer, _ error)
 
 func TestRemainingQuarantine(t *testing.T) {
 	q, unused := Store{Quarantine: true}, Store{Quarantine: true, Unused: true}
-	running := &core.Answer{Left: time.Second, Step: core.StepReading{Quarantine: "q"}}
-	elapsed := &core.Answer{Step: core.StepReading{Quarantine: "q", Over: true, Overdue: 10 * time.Second}}
+	running := &core.Response{Left: time.Second, Step: core.StepReading{Quarantine: "q"}}
+	elapsed := &core.Response{Step: core.StepReading{Quarantine: "q", Over: true, Overdue: 10 * time.Second}}
 	for name, tc := range map[string]struct {
 		states  []Store
-		reading *core.Answer
+		reading *core.Response
 		want    time.Duration
 	}{
 		"running":                    {[]Store{q, {}, {}}, running, time.Second},

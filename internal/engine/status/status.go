@@ -17,9 +17,9 @@ var ErrNoInspector = errors.New("cannot be inspected")
 
 // Store is what one leaf of a set reported. If Failed is set, it has no holder and no quarantine.
 type Store struct {
-	Failed   bool // the query failed
-	Mismatch bool // it failed because of a configuration mismatch
-	Opaque   bool // it failed because the store does not support inspection
+	Failed         bool // the query failed
+	Mismatch       bool // it failed because of a configuration mismatch
+	NotInspectable bool // it failed because the store does not support inspection
 
 	Held   bool
 	Shared bool   // held by readers
@@ -34,12 +34,12 @@ type Store struct {
 
 // Vote is a holder's vote in one store.
 type Vote struct {
-	Owner string
-	Young bool // granted less than [YoungFor] ago
+	Owner  string
+	Recent bool // granted less than [RecentFor] ago
 }
 
-// YoungFor is the time that a new lease gets to collect the votes that it did not need for a quorum.
-const YoungFor = time.Second
+// RecentFor is the time that a new lease gets to collect the votes that it did not need for a quorum.
+const RecentFor = time.Second
 
 // Evaluator evaluates the states of a set's stores. Its methods take one state for each leaf.
 type Evaluator struct {
@@ -55,18 +55,18 @@ func (e Evaluator) Holder(states []Store) (owner string, free bool) {
 	return t.owner, t.free
 }
 
-// tallied is the state of a key in a store or set: free, held by owner, or unknown.
-type tallied struct {
+// keyState is the state of a key in a store or set: free, held by owner, or unknown.
+type keyState struct {
 	free  bool
 	owner string
 }
 
 // tally combines the states of a set's leaves according to its strategy and those of nested sets.
-func tally(set *topology.Set, states []Store) tallied {
+func tally(set *topology.Set, states []Store) keyState {
 	var free core.Set
 	votes := map[string]core.Set{} // by owner
 	for i, m := range set.Members {
-		var t tallied
+		var t keyState
 		if from, to := set.Span(i); m.Set != nil {
 			t = tally(m.Set, states[from:to])
 		} else {
@@ -79,7 +79,7 @@ func tally(set *topology.Set, states []Store) tallied {
 			votes[t.owner] = votes[t.owner].With(i)
 		}
 	}
-	result := tallied{free: set.Rule.Met(free)}
+	result := keyState{free: set.Rule.Met(free)}
 	for owner, members := range votes {
 		if set.Rule.Met(members) {
 			result.owner = owner // the only one, since any two quorums share a store
@@ -91,16 +91,16 @@ func tally(set *topology.Set, states []Store) tallied {
 // readers is the placeholder owner of all shared votes.
 const readers = "readers"
 
-func tallyOf(s Store) tallied {
+func tallyOf(s Store) keyState {
 	switch {
 	case s.Failed || s.QuarantineLeft > 0 && !s.Held:
-		return tallied{} // unknown
+		return keyState{} // unknown
 	case !s.Held:
-		return tallied{free: true}
+		return keyState{free: true}
 	case s.Shared:
-		return tallied{owner: readers}
+		return keyState{owner: readers}
 	}
-	return tallied{owner: s.Owner}
+	return keyState{owner: s.Owner}
 }
 
 // Spare returns how many more stores may fail before locks or values become unavailable, or -1 if
@@ -114,12 +114,12 @@ func (e Evaluator) Spare(states []Store) (n int, locksOnly bool) {
 	checked := map[string]bool{}
 	for _, s := range states {
 		for _, v := range s.Votes {
-			if v.Young || checked[v.Owner] {
+			if v.Recent || checked[v.Owner] {
 				continue
 			}
 			checked[v.Owner] = true
 			// Votes that form no quorum are leftovers.
-			if held := spare(e.Set, states, func(s Store) bool { return s.Opaque || s.hasVoteOf(v.Owner) }); held >= 0 {
+			if held := spare(e.Set, states, func(s Store) bool { return s.NotInspectable || s.hasVoteOf(v.Owner) }); held >= 0 {
 				n = min(n, held)
 			}
 		}
@@ -134,7 +134,7 @@ func (s Store) hasVoteOf(owner string) bool {
 // votes reports whether the store would vote in the next acquisition. A store that cannot be
 // inspected is assumed to.
 func (s Store) votes() bool {
-	return (!s.Failed || s.Opaque) && s.QuarantineLeft == 0
+	return (!s.Failed || s.NotInspectable) && s.QuarantineLeft == 0
 }
 
 // recovered reports whether the store votes and lacks no values.

@@ -36,7 +36,7 @@ func TestSummaryReportsHolderAndFailureTolerance(t *testing.T) {
 		"split":          {[]Store{x, y, {}}, result{spare: 1}},
 		"readers":        {[]Store{reader("x"), reader("y"), {}}, result{owner: "readers", spare: 1}},
 		"outage":         {[]Store{{}, failed, {Quarantine: true, QuarantineLeft: time.Second}}, result{spare: -1}},
-		"no inspection":  {[]Store{{}, failed, {Failed: true, Opaque: true}}, result{}},
+		"no inspection":  {[]Store{{}, failed, {Failed: true, NotInspectable: true}}, result{}},
 		"missing values": {[]Store{{}, {LacksValues: true}, failed}, result{free: true, spare: -1, locksOnly: true}},
 	} {
 		var got result

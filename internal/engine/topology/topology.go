@@ -95,7 +95,7 @@ func (s *Set) tabulate(strategy Strategy) (err error) {
 	}()
 	n := len(s.Members)
 	s.Rule = core.Tabulate(n, strategy.Met)
-	if small, large, bad := s.Rule.Shrinks(); bad {
+	if small, large, bad := s.Rule.NonMonotonic(); bad {
 		return fmt.Errorf("strategy %s is met by %s but not by %s: an additional vote must not invalidate a quorum", strategy, s.names(small), s.names(large))
 	}
 	if a, b, bad := s.Rule.Split(); bad {

@@ -20,7 +20,7 @@ func enqueue(r *waiters.Registry, shared bool) (all []*waiter) {
 		all = append(all, w)
 		r.Enqueue(w)
 		if i == 0 {
-			r.Refused(w, core.FailureHeld, waiters.Holder{})
+			r.RecordFailure(w, core.FailureHeld, waiters.Holder{})
 			r.Listen(w, false)
 			synctest.Wait()
 		}

@@ -15,7 +15,7 @@ type Waiter interface {
 	Digest() string     // identifies its owner in store events
 	Shared() bool       // it waits as a reader
 	FailOnOutage() bool // it does not wait through an outage
-	Pace() Pace
+	Timing() Timing
 	// Admit allows the waiter to query the stores after a delay, or when it is notified of a
 	// change. It may be called before Enqueue returns.
 	Admit(delay time.Duration)
@@ -25,10 +25,10 @@ type Waiter interface {
 	Notify(store int, w core.Wake)
 }
 
-// Pace holds the settings that determine how quickly a waiter acquires a free lock. A short
+// Timing holds the settings that determine how quickly a waiter acquires a free lock. A short
 // CallLimit may prevent success and a long backoff delays it, so a waiter acts only on behalf of
 // others with the same pace.
-type Pace struct{ TTL, CallLimit, BackoffMin, BackoffMax time.Duration }
+type Timing struct{ TTL, CallLimit, BackoffMin, BackoffMax time.Duration }
 
 // Registry holds the waiters and watches of one Locker.
 type Registry struct {
@@ -51,7 +51,7 @@ type key struct {
 
 // queue holds the waiters for a key that have the same pace.
 type queue struct {
-	pace    Pace
+	timing  Timing
 	waiters []place // in FIFO order; usually only the first queries the stores, see Enqueue
 	refused bool    // some waiter in the queue was rejected, or a writer has acquired the lock
 	outcome core.Failure
@@ -77,9 +77,9 @@ type Holder struct {
 }
 
 // find returns the non-empty queue for a pace, or nil.
-func (k *key) find(p Pace) *queue {
+func (k *key) find(p Timing) *queue {
 	for q := &k.queue; q != nil; q = q.next {
-		if len(q.waiters) > 0 && q.pace == p {
+		if len(q.waiters) > 0 && q.timing == p {
 			return q
 		}
 	}
@@ -87,7 +87,7 @@ func (k *key) find(p Pace) *queue {
 }
 
 // open returns the queue for a pace, creating it if necessary.
-func (k *key) open(p Pace) *queue {
+func (k *key) open(p Timing) *queue {
 	if q := k.find(p); q != nil {
 		return q
 	}
@@ -97,7 +97,7 @@ func (k *key) open(p Pace) *queue {
 			q.next = &queue{}
 		}
 	}
-	*q = queue{pace: p, waiters: q.waiters, next: q.next}
+	*q = queue{timing: p, waiters: q.waiters, next: q.next}
 	return q
 }
 
@@ -149,7 +149,7 @@ func (r *Registry) drop(name string, k *key) {
 func (r *Registry) Enqueue(w Waiter) (ask bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q := r.entry(w.Key()).open(w.Pace())
+	q := r.entry(w.Key()).open(w.Timing())
 	ask = len(q.waiters) == 0 || w.Shared() && !q.refused || w.FailOnOutage() && q.outcome == core.FailureNoQuorum
 	q.waiters = append(q.waiters, place{Waiter: w, admitted: ask})
 	return ask
@@ -160,7 +160,7 @@ func (r *Registry) Enqueue(w Waiter) (ask bool) {
 func (r *Registry) Dequeue(w Waiter, won bool) {
 	r.mu.Lock()
 	k := r.entry(w.Key())
-	q := k.find(w.Pace())
+	q := k.find(w.Timing())
 	i := q.indexOf(w)
 	q.waiters = slices.Delete(q.waiters, i, i+1)
 	var next, outdated []Waiter
@@ -169,7 +169,7 @@ func (r *Registry) Dequeue(w Waiter, won bool) {
 		q.refused = !w.Shared() // the next waiter is not in the stores' queues yet, so a reader would overtake it
 	} else if i == 0 && len(q.waiters) > 0 && q.waiters[0].outcome != core.FailureNone && q.waiters[0].outcome != q.outcome {
 		q.outcome = q.waiters[0].outcome // the head reports again only if its reason changes
-		next = q.impatient()
+		next = q.failingOnOutage()
 	}
 	for j := range q.waiters {
 		o := &q.waiters[j]
@@ -212,14 +212,14 @@ func (q *queue) endOutage() (outdated []Waiter) {
 // queues. Joining would more than double the requests for a lock that is held briefly.
 const localWait = 20 * time.Millisecond
 
-// Refused records a failed attempt by the queued waiter w, and the lock's holder. first reports
+// RecordFailure records a failed attempt by the queued waiter w, and the lock's holder. first reports
 // whether w is the head of the queue and should keep trying. During an outage, impatient lists the
 // FailOnOutage waiters, which must make their own attempts. The caller may hold w's lock, and
 // admits them after releasing it.
-func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, impatient []Waiter) {
+func (r *Registry) RecordFailure(w Waiter, why core.Failure, by Holder) (first bool, impatient []Waiter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q := r.entry(w.Key()).find(w.Pace())
+	q := r.entry(w.Key()).find(w.Timing())
 	i := q.indexOf(w)
 	q.waiters[i].admitted, q.waiters[i].outcome = false, why
 	q.refused, first = true, i == 0
@@ -227,7 +227,7 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 		q.outcome, q.holder = why, by
 	}
 	if first {
-		impatient = q.impatient()
+		impatient = q.failingOnOutage()
 	}
 	return first, impatient
 }
@@ -237,12 +237,12 @@ func (r *Registry) Refused(w Waiter, why core.Failure, by Holder) (first bool, i
 func (r *Registry) ClearOutcome(w Waiter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q := r.entry(w.Key()).find(w.Pace())
+	q := r.entry(w.Key()).find(w.Timing())
 	q.waiters[q.indexOf(w)].outcome = core.FailureNone
 }
 
-// impatient returns the FailOnOutage waiters behind the head if there is an outage.
-func (q *queue) impatient() (all []Waiter) {
+// failingOnOutage returns the FailOnOutage waiters behind the head if there is an outage.
+func (q *queue) failingOnOutage() (all []Waiter) {
 	if q.outcome != core.FailureNoQuorum {
 		return nil
 	}
@@ -259,7 +259,7 @@ func (r *Registry) LastOutcome(w Waiter) (core.Failure, Holder) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if k := r.keys[w.Key()]; k != nil {
-		if q := k.find(w.Pace()); q != nil {
+		if q := k.find(w.Timing()); q != nil {
 			return q.outcome, q.holder
 		}
 	}

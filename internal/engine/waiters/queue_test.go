@@ -20,13 +20,13 @@ type waiter struct {
 	onNotify          func()
 }
 
-func (w *waiter) Key() string         { return "k" }
-func (w *waiter) Digest() string      { return w.name }
-func (w *waiter) Shared() bool        { return w.shared }
-func (w *waiter) FailOnOutage() bool  { return w.impatient }
-func (w *waiter) Pace() waiters.Pace  { return waiters.Pace{TTL: w.ttl} }
-func (w *waiter) Admit(time.Duration) { w.admitted = true; w.admissions++ }
-func (w *waiter) EndOutage()          {}
+func (w *waiter) Key() string            { return "k" }
+func (w *waiter) Digest() string         { return w.name }
+func (w *waiter) Shared() bool           { return w.shared }
+func (w *waiter) FailOnOutage() bool     { return w.impatient }
+func (w *waiter) Timing() waiters.Timing { return waiters.Timing{TTL: w.ttl} }
+func (w *waiter) Admit(time.Duration)    { w.admitted = true; w.admissions++ }
+func (w *waiter) EndOutage()             {}
 func (w *waiter) Notify(_ int, k core.Wake) {
 	if k.Kind == core.WakeChanged {
 		w.changes++
@@ -75,9 +75,9 @@ func TestQueueAdmissionOrder(t *testing.T) {
 				delete(asking, name)
 				w.admitted = false
 			case '?':
-				r.Refused(w, core.FailureHeld, waiters.Holder{})
+				r.RecordFailure(w, core.FailureHeld, waiters.Holder{})
 			case '~':
-				r.Refused(w, core.FailureNoQuorum, waiters.Holder{})
+				r.RecordFailure(w, core.FailureNoQuorum, waiters.Holder{})
 			}
 		}
 		var got []string

@@ -57,7 +57,7 @@ func TestThreeZonesOfThree(t *testing.T) {
 	acceptance.Initialize(t, l)
 	last := int64(0)
 	for unreachable := range 3 {
-		s.Cut(unreachable)
+		s.Disconnect(unreachable)
 		lease := acceptance.Acquire(t, l, "job")
 		if lease.Token() <= last {
 			t.Fatalf("without zone %d: token %d after %d", unreachable, lease.Token(), last)
@@ -69,7 +69,7 @@ func TestThreeZonesOfThree(t *testing.T) {
 		}
 		_ = lease.Release(t.Context())
 	}
-	s.Cut()
+	s.Disconnect()
 	// When one member of a zone loses its data, the zone continues with the other two.
 	first[0].Forget()
 	if token := acceptance.Cycle(t, l, "job"); token <= last {
@@ -102,7 +102,7 @@ func TestReadersAndWritersOnAMixedQuorum(t *testing.T) {
 	servers := []server{redisServer(t), etcdServer(t), postgresServer(t), consulServer(t), redisServer(t)}
 	s := acceptance.Combine(t, members(t, servers))
 	options := []quorum.Option{quorum.TTL(30 * time.Second), quorum.MaxTTL(30 * time.Second), quorum.CallLimit(10 * time.Second)}
-	s.Fresh(options...)
+	s.InitLocker(options...)
 	steps, limit := rwtest.Steps(600)
 	stats, err := rwtest.Run(t.Context(), func() *quorum.Locker { return s.Locker(options...) }, 5, 3, steps, limit, 1)
 	if err != nil {

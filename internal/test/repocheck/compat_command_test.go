@@ -86,7 +86,7 @@ func testReleasedExitCodesAndVariablesAreKept(t *testing.T, release testserver.R
 			for i, bin := range bins {
 				store := "file:" + filepath.Join(t.TempDir(), "locks")
 				out, code, stderr := shell(t, c.script, "PATH="+bin+":"+os.Getenv("PATH"),
-					"QUORUM_STORES="+store, "STORE="+store, "DEAF="+testserver.Deaf(t), longCallLimit)
+					"QUORUM_STORES="+store, "STORE="+store, "DEAF="+testserver.BlackholeAddr(t), longCallLimit)
 				if got := out + "exit " + strconv.Itoa(code); got != c.want {
 					t.Errorf("%s: %s\ngot:\n%s\nwant:\n%s\nstderr: %s",
 						[]string{"released", "current"}[i], c.script, got, c.want, stderr)

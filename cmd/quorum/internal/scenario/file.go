@@ -21,17 +21,17 @@ type File struct {
 	Breaks string  `yaml:"breaks"` // the checker that this scenario is expected to fail
 	Seed   *uint64 `yaml:"seed"`   // seeds unspecified choices; without it, message latency is constant
 
-	Stores   names    `yaml:"stores"`
-	Strategy string   `yaml:"strategy"`
-	Order    string   `yaml:"order"`
-	TTL      duration `yaml:"ttl"`
-	MaxTTL   duration `yaml:"max-ttl"`
-	Drift    string   `yaml:"drift"`
-	Call     duration `yaml:"call-limit"`
-	Renew    duration `yaml:"renew-every"`
-	Clients  names    `yaml:"clients"`
-	Keys     names    `yaml:"keys"`
-	Duration duration `yaml:"duration"`
+	Stores    names    `yaml:"stores"`
+	Strategy  string   `yaml:"strategy"`
+	Order     string   `yaml:"order"`
+	TTL       duration `yaml:"ttl"`
+	MaxTTL    duration `yaml:"max-ttl"`
+	Drift     string   `yaml:"drift"`
+	CallLimit duration `yaml:"call-limit"`
+	Renew     duration `yaml:"renew-every"`
+	Clients   names    `yaml:"clients"`
+	Keys      names    `yaml:"keys"`
+	Duration  duration `yaml:"duration"`
 
 	Network  network   `yaml:"network"`
 	Faults   []fault   `yaml:"faults"`
@@ -132,7 +132,7 @@ func decodeFile(text string) (*File, error) {
 
 // build derives the simulator's configuration.
 func (f *File) build() error {
-	c := sim.Config{TTL: time.Duration(f.TTL), MaxTTL: time.Duration(f.MaxTTL), CallLimit: time.Duration(f.Call), RenewEvery: time.Duration(f.Renew), Duration: time.Duration(f.Duration), Swarm: f.Swarm}
+	c := sim.Config{TTL: time.Duration(f.TTL), MaxTTL: time.Duration(f.MaxTTL), CallLimit: time.Duration(f.CallLimit), RenewEvery: time.Duration(f.Renew), Duration: time.Duration(f.Duration), Swarm: f.Swarm}
 	if err := f.counts(&c); err != nil {
 		return err
 	}

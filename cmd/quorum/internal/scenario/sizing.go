@@ -20,7 +20,7 @@ func (f *File) SizingFlags() (flags map[string]string, ignored []string) {
 	if f.Workload != nil {
 		work = *f.Workload
 	}
-	for name, d := range map[string]duration{"ttl": f.TTL, "call-limit": f.Call, "renew-every": f.Renew, "hold": work.Hold} {
+	for name, d := range map[string]duration{"ttl": f.TTL, "call-limit": f.CallLimit, "renew-every": f.Renew, "hold": work.Hold} {
 		if d != 0 {
 			flags[name] = time.Duration(d).String()
 		}

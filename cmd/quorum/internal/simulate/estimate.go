@@ -166,7 +166,7 @@ func (j *job) run(f faultCombination, c sim.Choices, biased bool) (o outcome) {
 	if biased {
 		t.chosen = int(c.Choose(sim.OfPlan, uint64(len(t.starts))))
 	}
-	var w *sim.World
+	var w *sim.Simulation
 	got, lost := false, false
 	w = j.simulation(plan, t, 1, func(c *sim.Client) {
 		c.Acquire(sim.Request{Wait: acquireWait, Order: j.Order}, func(l *sim.Lease, n core.Notice) {
@@ -196,7 +196,7 @@ func (j *job) run(f faultCombination, c sim.Choices, biased bool) (o outcome) {
 // runWithContender simulates one job with a persistent contender, and reports whether both held the
 // lock simultaneously.
 func (j *job) runWithContender(f faultCombination, c sim.Choices) bool {
-	var w *sim.World
+	var w *sim.Simulation
 	w = j.simulation(j.plan(f, c), c, 2, func(c *sim.Client) {
 		if c.ID() == 0 {
 			c.Acquire(sim.Request{Wait: acquireWait, Order: j.Order}, func(l *sim.Lease, n core.Notice) {
@@ -225,7 +225,7 @@ func (j *job) runWithContender(f faultCombination, c sim.Choices) bool {
 
 // simulation returns the simulation for a job. The clients start after a lead-in period for the
 // stores.
-func (j *job) simulation(plan sim.Plan, c sim.Choices, clients int, program func(*sim.Client)) *sim.World {
+func (j *job) simulation(plan sim.Plan, c sim.Choices, clients int, program func(*sim.Client)) *sim.Simulation {
 	cfg := j.Config
 	cfg.Plan, cfg.Clients, cfg.Keys, cfg.Open, cfg.Duration = plan, clients, 1, true, j.before+j.during
 	cfg.Program = func(c *sim.Client) { c.After(j.before, func() { program(c) }) }

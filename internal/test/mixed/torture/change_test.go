@@ -34,7 +34,7 @@ func (w *cluster) replaceServer(position int, procedure func(*cluster) error) {
 		return
 	}
 
-	shutDown := testserver.Closed(w.t) // the removed server is reused at another address
+	shutDown := testserver.RefusingAddr(w.t) // the removed server is reused at another address
 	for i := range w.proxies {
 		w.replaceList(i)
 		w.proxies[i][position].Move(shutDown)

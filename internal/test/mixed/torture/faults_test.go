@@ -56,7 +56,7 @@ var serverFaults = []fault{
 	silence("server unreachable"),
 	onProxies("requests delayed", func(p *testserver.Proxy) { p.Hold(true, false) }, (*testserver.Proxy).Resume),
 	onProxies("responses delayed", func(p *testserver.Proxy) { p.Hold(false, true) }, (*testserver.Proxy).Resume),
-	onProxies("traffic dropped", (*testserver.Proxy).Forget, (*testserver.Proxy).Cut),
+	onProxies("traffic dropped", (*testserver.Proxy).DropExisting, (*testserver.Proxy).Cut),
 	cut,
 	onProxies("slow network", func(p *testserver.Proxy) { p.Delay(100 * time.Millisecond) }, func(p *testserver.Proxy) { p.Delay(0) }),
 	{

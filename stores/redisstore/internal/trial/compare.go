@@ -16,13 +16,13 @@ import (
 )
 
 // send makes a request to the store and to the model.
-func (r *Run) send(verb core.Verb, q quorum.Request, name *model.Name) {
+func (r *Run) send(verb core.Verb, q quorum.Request, state *model.KeyState) {
 	rec := &r.rec
 	if verb == core.Release { // the script does not change the record, and accepts any configuration
 		as := r.rec
 		as.Serving, rec = 0, &as
 	}
-	modeled := model.Apply(rec, name, modelstore.Request(verb, &q), r.now())
+	modeled := model.Apply(rec, state, modelstore.Request(verb, &q), r.now())
 	var g quorum.Grant
 	var err error
 	switch verb {
@@ -52,11 +52,11 @@ func (r *Run) send(verb core.Verb, q quorum.Request, name *model.Name) {
 			r.differ("grant = %+v, model has %+v", g, want)
 		}
 	}
-	r.compareHolders(q, name)
+	r.compareHolders(q, state)
 }
 
 // outcome compares the outcomes of the store and the model, including the details of a rejection.
-func (r *Run) outcome(what string, err error, modeled core.Answer) {
+func (r *Run) outcome(what string, err error, modeled core.Response) {
 	got := quorum.OutcomeOf(err)
 	r.ends[got.String()]++
 	if got != quorum.Outcome(modeled.Outcome) {
@@ -85,7 +85,7 @@ func (r *Run) outcome(what string, err error, modeled core.Answer) {
 	}
 }
 
-func (r *Run) compareHolders(q quorum.Request, name *model.Name) {
+func (r *Run) compareHolders(q quorum.Request, name *model.KeyState) {
 	if q.Set == 0xbad {
 		return
 	}

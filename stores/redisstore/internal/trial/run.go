@@ -38,7 +38,7 @@ type Run struct {
 	seed  uint64
 
 	rec    model.Record
-	names  map[string]*model.Name
+	names  map[string]*model.KeyState
 	keep   map[string]time.Time // when Redis drops the counter
 	owners []quorum.Owner
 	last   string // the previous quarantine
@@ -85,7 +85,7 @@ func (r *Run) live(life string) {
 // empty resets the model to what FLUSHALL leaves.
 func (r *Run) empty() {
 	r.rec = model.Record{Run: r.Life}
-	r.names, r.keep = map[string]*model.Name{}, map[string]time.Time{}
+	r.names, r.keep = map[string]*model.KeyState{}, map[string]time.Time{}
 	r.newOwners()
 }
 
@@ -156,10 +156,10 @@ func (r *Run) time() {
 // expire makes the server delete the expired keys now. Redis otherwise deletes them on access or at
 // a random time, which would make runs irreproducible.
 func (r *Run) expire() {
-	for key, name := range r.names {
-		name.Forced = nil // the key may have expired before the clock went back
-		if name.Known && r.Clock.Now.After(r.keep[key]) {
-			*name = model.Name{Tombs: name.Tombs}
+	for key, state := range r.names {
+		state.Forced = nil // the key may have expired before the clock went back
+		if state.Known && r.Clock.Now.After(r.keep[key]) {
+			*state = model.KeyState{Tombs: state.Tombs}
 		}
 		left := map[string]bool{}
 		for _, part := range []string{"vote", "count", "read", "ends", "queue", "stay", "turn", "line"} {
@@ -168,11 +168,11 @@ func (r *Run) expire() {
 		// Setting the clock back would revive an expired entry or turn in the model, but not in Redis,
 		// which has deleted its key.
 		if !left["queue"] {
-			name.Queue = nil
+			state.Queue = nil
 		}
-		for i := range name.Queue {
+		for i := range state.Queue {
 			if !left["turn"] {
-				name.Queue[i].Turn = 0
+				state.Queue[i].Turn = 0
 			}
 		}
 	}
@@ -222,7 +222,7 @@ func (r *Run) record() {
 	}
 	err = r.store.Raise(r.t.Context(), q, o)
 	req := modelstore.Request(core.Raise, &q)
-	req.Raise = core.RaiseOrder(o)
+	req.Raise = core.RaiseRequest(o)
 	r.note("Raise %+v", o)
 	r.outcome("Raise", err, model.Apply(&r.rec, nil, req, r.now()))
 }
@@ -237,17 +237,17 @@ func (r *Run) name() {
 	q.Label = fmt.Sprintf("label of %d", who)
 	q.Mode = quorum.Mode(r.rand.IntN(2))
 	q.TTL = time.Duration(1+r.rand.IntN(300)) * 100 * time.Millisecond
-	name := r.names[q.Key]
-	if name == nil {
-		name = &model.Name{}
-		r.names[q.Key] = name
+	state := r.names[q.Key]
+	if state == nil {
+		state = &model.KeyState{}
+		r.names[q.Key] = state
 	}
-	if name.Known && r.Clock.Now.After(r.keep[q.Key]) {
-		*name = model.Name{Tombs: name.Tombs, Forced: name.Forced}
+	if state.Known && r.Clock.Now.After(r.keep[q.Key]) {
+		*state = model.KeyState{Tombs: state.Tombs, Forced: state.Forced}
 	}
-	name.Keep = 1 << 60 // Redis keeps a counter longer than the model, so r.keep decides
+	state.Keep = 1 << 60 // Redis keeps a counter longer than the model, so r.keep decides
 	if r.rand.IntN(3) == 0 {
-		q.Floor = max(name.Counter+int64(r.rand.IntN(6))-2, 0)
+		q.Floor = max(state.Counter+int64(r.rand.IntN(6))-2, 0)
 	}
 	switch r.rand.IntN(60) {
 	case 0:
@@ -268,7 +268,7 @@ func (r *Run) name() {
 			q.Kind = quorum.KindNew
 		}
 		if q.Kind == quorum.KindRepair && q.Floor == 0 {
-			q.Floor = max(name.Counter+int64(r.rand.IntN(4))-1, 1)
+			q.Floor = max(state.Counter+int64(r.rand.IntN(4))-1, 1)
 		}
 	}
 	if verb == core.Acquire && q.Kind == quorum.KindNew && r.rand.IntN(2) == 0 {
@@ -276,7 +276,7 @@ func (r *Run) name() {
 	}
 	r.note("%v of %s by %d/%d, %v, %v, TTL %v, floor %d, entomb %v, set %v, wait %v, ticket %d, keep %v, claim %v",
 		verb, q.Key, who, q.Owner.Attempt, q.Kind, q.Mode, q.TTL, q.Floor, q.Entomb, q.Set, q.Wait, q.Ticket, q.Keep, q.Claim)
-	r.send(verb, q, name)
+	r.send(verb, q, state)
 }
 
 // wait gives a request a random wait kind. Tickets come from a small range, so that some collide.

@@ -1,0 +1,7 @@
+package sim
+
+// Former type names, which released modules use.
+type (
+	What  = EventKind
+	World = Simulation
+)
