@@ -28,9 +28,6 @@ type Call[Q, R any] struct {
 	flight *flight[Q, R] // nil while the call is queued; guarded by Batcher.mu
 }
 
-// Context returns the caller's context.
-func (c *Call[Q, R]) Context() context.Context { return c.ctx }
-
 // Batcher groups requests of type Q, whose responses have type R. It is safe for
 // concurrent use. Its fields must not change after the first call to Do.
 //

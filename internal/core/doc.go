@@ -40,7 +40,7 @@
 //  2. Send the requests that Calls returns, and pass each result to OnResponse, even if the
 //     result is a timeout.
 //  3. Call Wake at the instant that Next returns.
-//  4. For a Lease, also handle the user-facing events that Notices returns.
+//  4. For a Lease, also handle the user-facing events that AppendNotices returns.
 //
 // Package internal/engine/driver implements the loop for production, and internal/sim for simulated time.
 // Machines can be cloned and encoded, so that a test can explore several successors of a state and

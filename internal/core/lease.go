@@ -89,9 +89,6 @@ func (l *Lease) Quorum() *Quorum { return &l.q }
 // Calls returns and clears the calls to send now.
 func (l *Lease) Calls() []Call { return l.q.Calls() }
 
-// Notices returns and clears the pending notices.
-func (l *Lease) Notices() []Notice { return l.AppendNotices(nil) }
-
 // Until returns the end of validity if the lock is held, and an instant in the distant past
 // otherwise (I7).
 func (l *Lease) Until() clock.Instant {

@@ -79,7 +79,7 @@ func (l *Lease) AppendCalls(calls []Call) []Call { return l.q.AppendCalls(calls)
 
 func (l *Lease) emit(n Notice) { l.q.scratch.notices = append(l.q.scratch.notices, n) }
 
-// AppendNotices is like Notices but appends to notices.
+// AppendNotices appends the pending notices to notices and clears them.
 func (l *Lease) AppendNotices(notices []Notice) []Notice {
 	r := l.q.scratch
 	notices = append(notices, r.notices...)

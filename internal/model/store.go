@@ -64,9 +64,6 @@ func (s *Store) View(key string) *KeyState {
 	return nil
 }
 
-// NumKeys returns the number of stored keys.
-func (s *Store) NumKeys() int { return len(s.keys) }
-
 // Sweep removes idle keys.
 func (s *Store) Sweep(now Time) {
 	s.Record.Advance(now)

@@ -45,31 +45,8 @@ func (s *seeded) Choose(topic Topic, n uint64) uint64 {
 }
 
 // Calm returns choices that are always zero.
-func Calm() Choices { return Replayed(nil) }
+func Calm() Choices { return zeroChoices{} }
 
-// Replayed replays recorded choices in order, and returns zero after the last one.
-func Replayed(list []uint64) Choices { return &replayed{list} }
+type zeroChoices struct{}
 
-type replayed struct{ rest []uint64 }
-
-func (l *replayed) Choose(_ Topic, n uint64) uint64 {
-	if len(l.rest) == 0 {
-		return 0
-	}
-	x := l.rest[0]
-	l.rest = l.rest[1:]
-	return min(x, n-1)
-}
-
-// Recorder records the choices of another source, for [Replayed].
-type Recorder struct {
-	From Choices
-	List []uint64
-}
-
-// Choose implements [Choices].
-func (r *Recorder) Choose(topic Topic, n uint64) uint64 {
-	x := r.From.Choose(topic, n)
-	r.List = append(r.List, x)
-	return x
-}
+func (zeroChoices) Choose(Topic, uint64) uint64 { return 0 }

@@ -4,7 +4,7 @@
 // decision comes from [Choices], so a seed always reproduces the same run:
 // Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 //
-//	report := sim.RunSeed(7, sim.Config{})
+//	report := sim.Run(sim.Random(sim.Config{}, sim.Seeded(7)), sim.Seeded(7))
 //	fmt.Println(report) // statistics and violations
 //
 // A run has two phases. In the first, the faults of a [Plan] are injected while checkers verify

@@ -154,15 +154,6 @@ func (l *Lease) contactOrder(k *keyState) []int {
 	return contactOrder(l.key, len(l.set.Members))
 }
 
-// Client returns the client of the lease.
-func (l *Lease) Client() *Client { return l.c }
-
-// Serial returns the number of the acquisition.
-func (l *Lease) Serial() int { return l.serial }
-
-// Key returns the number of the key.
-func (l *Lease) Key() int { return l.key }
-
 // Token returns the fencing token, 0 before the lease is held.
 func (l *Lease) Token() int64 { return l.token }
 
@@ -274,9 +265,6 @@ func (l *Lease) Demote(serial uint32) {
 		l.settle()
 	}
 }
-
-// Mode returns the current mode of the lease.
-func (l *Lease) Mode() core.Mode { return l.mode }
 
 // checkMode checks and records a change of the lease's mode, as seen by the client.
 func (l *Lease) checkMode() {

@@ -75,9 +75,6 @@ func (r *Report) Add(o *Report) {
 	r.Violations = append(r.Violations, o.Violations...)
 }
 
-// Replay returns the command that repeats the run of a seed.
-func Replay(seed uint64) string { return fmt.Sprintf("quorum sim --seed %d --trace", seed) }
-
 // String summarizes the report in a few lines.
 func (r *Report) String() string {
 	var b strings.Builder

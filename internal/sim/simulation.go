@@ -57,13 +57,6 @@ func Run(cfg Config, choices Choices) *Report {
 	return sim.report
 }
 
-// RunSeed runs the simulation that a seed generates. It keeps the nonzero fields of base.
-func RunSeed(seed uint64, base Config) *Report {
-	r := Run(Random(base, Seeded(seed)), Seeded(seed))
-	r.Seed = seed
-	return r
-}
-
 // NewWorld returns a simulation that has not started.
 func NewWorld(cfg Config, choices Choices) *Simulation {
 	if err := cfg.Check(); err != nil {
@@ -229,9 +222,6 @@ func (sim *Simulation) latency() time.Duration {
 }
 
 func (sim *Simulation) pair(client, store int) int { return client*sim.cfg.Stores + store }
-
-// Client returns a client by number.
-func (sim *Simulation) Client(i int) *Client { return sim.clients[i] }
 
 // Report returns the counts so far.
 func (sim *Simulation) Report() *Report { return sim.report }

@@ -15,9 +15,7 @@ type arrow struct {
 	from, to      time.Duration
 	lost          bool
 	verb          core.Verb
-	kind          core.Kind
 	outcome       core.Outcome // set for responses
-	late          bool
 }
 
 // background reports whether the message belongs to store recovery rather than to a lock.
@@ -41,7 +39,7 @@ func arrows(t *sim.Trace) []arrow {
 		if c == nil || e.Store < 0 {
 			continue
 		}
-		a := arrow{event: i, client: e.Client, store: e.Store, from: c.sent.At, to: e.At, verb: c.sent.Verb, kind: c.sent.Kind}
+		a := arrow{event: i, client: e.Client, store: e.Store, from: c.sent.At, to: e.At, verb: c.sent.Verb}
 		switch {
 		case e.What == sim.Lost && !e.Response:
 			a.lost = true
@@ -58,7 +56,7 @@ func arrows(t *sim.Trace) []arrow {
 				out = append(out, there)
 				c.carried = middle
 			}
-			a.response, a.from, a.outcome, a.late = true, c.carried, e.Outcome, e.Late
+			a.response, a.from, a.outcome = true, c.carried, e.Outcome
 		default:
 			continue
 		}

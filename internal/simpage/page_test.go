@@ -17,7 +17,7 @@ import (
 // The run of every seed can be described and drawn.
 func TestRandomRunsRenderDeterministically(t *testing.T) {
 	for seed := range uint64(20) {
-		r := sim.RunSeed(seed, sim.Config{Trace: true, Duration: 10 * time.Second})
+		r := sim.Run(sim.Random(sim.Config{Trace: true, Duration: 10 * time.Second}, sim.Seeded(seed)), sim.Seeded(seed))
 		var text, page, again bytes.Buffer
 		if err := Text(&text, r.Trace, r.Violations); err != nil {
 			t.Fatal(err)

@@ -57,18 +57,6 @@ func (r Release) Command(t testing.TB) string {
 	})
 }
 
-// ReleasedTree returns the source directory of [FirstRelease].
-func ReleasedTree(t testing.TB) string {
-	t.Helper()
-	return FirstRelease.Tree(t)
-}
-
-// ReleasedCommand returns the quorum executable of [FirstRelease].
-func ReleasedCommand(t testing.TB) string {
-	t.Helper()
-	return FirstRelease.Command(t)
-}
-
 // root returns the root directory of the repository.
 func root(t testing.TB) string {
 	t.Helper()
