@@ -57,7 +57,7 @@ func (l *Lease) Marshal() ([]byte, error) {
 		l.machine.Detach(now)
 		l.cause = ErrReleased
 		l.emit(Event{Kind: EventHandedOver, Took: now.Sub(l.started)})
-		l.responseRelease(nil)
+		l.completeRelease(nil)
 	})
 	if err != nil {
 		return nil, err

@@ -253,7 +253,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 				l.skipped = false
 				l.machine.Release(now)
 			} else { // Close has released any remaining votes
-				l.responseRelease(cmp.Or(l.causeIfLost(), l.opError("release", ErrClosed)))
+				l.completeRelease(cmp.Or(l.causeIfLost(), l.opError("release", ErrClosed)))
 			}
 		}
 	})

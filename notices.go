@@ -128,7 +128,7 @@ func (l *Lease) apply(now clock.Instant, n core.Notice) {
 	case core.NoticeExpiring:
 		l.emit(Event{Kind: EventExpiring, Left: q.Until().Sub(now)})
 	case core.NoticeExtended:
-		l.responseRequest(n, func() error { return l.votesError("extend", ErrNoQuorum) })
+		l.completeRequest(n, func() error { return l.votesError("extend", ErrNoQuorum) })
 	case core.NoticeChanged:
 		l.modeChanged(n)
 	case core.NoticeLost:
@@ -138,14 +138,14 @@ func (l *Lease) apply(now clock.Instant, n core.Notice) {
 		}
 		l.emit(Event{Kind: EventLost, Took: now.Sub(l.started), Err: lost, Label: lost.By})
 	case core.NoticeReleaseDelayed: // MinHold: Release returns now, and the stores are notified later
-		l.responseRelease(l.causeIfLost())
+		l.completeRelease(l.causeIfLost())
 	case core.NoticeReleased:
 		l.released(now, n.OK)
 	}
 }
 
-// responseRequest delivers the result of an extension or mode change.
-func (l *Lease) responseRequest(n core.Notice, failed func() error) {
+// completeRequest delivers the result of an extension or mode change.
+func (l *Lease) completeRequest(n core.Notice, failed func() error) {
 	response := l.requests[n.Serial].response
 	delete(l.requests, n.Serial)
 	switch {
@@ -183,13 +183,13 @@ func (l *Lease) released(now clock.Instant, ok bool) {
 		e.Releasing = now.Sub(l.release.began)
 	}
 	l.emit(e)
-	l.responseRelease(err)
+	l.completeRelease(err)
 	l.notifyReleased = true
 }
 
-// responseRelease delivers the result to the callers of Release. With MinHold, they already received
+// completeRelease delivers the result to the callers of Release. With MinHold, they already received
 // it before the stores were notified.
-func (l *Lease) responseRelease(err error) {
+func (l *Lease) completeRelease(err error) {
 	if l.release == nil {
 		l.release = &release{done: make(chan struct{})} // released by Close
 	}
@@ -210,7 +210,7 @@ func (l *Lease) modeChanged(n core.Notice) {
 	} else if n.OK {
 		l.emit(Event{Kind: EventDemoted})
 	}
-	l.responseRequest(n, func() error {
+	l.completeRequest(n, func() error {
 		switch n.Failure {
 		case core.FailureHeld:
 			return l.opError(op, fmt.Errorf("%w: other readers hold the lock", ErrHeld))

@@ -19,7 +19,7 @@ type Report struct {
 	Events            int64
 	Elapsed           time.Duration // simulated
 	Faults            [FaultKinds]int
-	Asked             int
+	Asked             int // acquisitions requested
 	Attempts          int
 	Messages          int
 	Acquired          int
@@ -35,11 +35,11 @@ type Report struct {
 	Refills           int // recoveries: stores that left quarantine
 	Alone             int // recoveries without a quorum of other stores
 	Writes            int
-	Refused           int // writes that the fenced resource rejected
-	Stale             int // stale writes that the unfenced resource accepted
-	Contended         int // attempts that failed because of another holder
-	Taken             Spread
-	Held              Spread
+	Refused           int                     // writes that the fenced resource rejected
+	Stale             int                     // stale writes that the unfenced resource accepted
+	Contended         int                     // attempts that failed because of another holder
+	Taken             Spread                  // time to acquire a lock
+	Held              Spread                  // time for which a lock was held
 	Wakes             [core.WakeEnded + 1]int // notifications that reached a lease, by kind
 	LostWakes         int                     // lost notifications
 	Violations        []Violation

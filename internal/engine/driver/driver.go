@@ -212,7 +212,7 @@ func (d *Driver) dispatch(j job) {
 // leaseMachine holds the methods that [core.Lease] adds to [core.Machine]. A lease borrows memory
 // for each event (see [core.Scratch]), and the [Scheduler] can delay its renewals and backfills.
 type leaseMachine interface {
-	Borrow(r *core.Scratch) (rested bool)
+	Borrow(r *core.Scratch) (wasIdle bool)
 	Return() []core.Call
 	NextUrgent() clock.Instant
 	RenewalDue(now clock.Instant) bool
