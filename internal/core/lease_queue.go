@@ -191,11 +191,19 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	// work, and could mistake an outage for contention.
 	long := now >= l.q.start.Add(aheadCheck) && slices.ContainsFunc(w.places, func(p queuePlace) bool { return now >= p.pollAt })
 	for i := range w.places {
-		if now >= w.places[i].pollAt || l.q.members[i].lastAttempt == 0 && (long || !l.q.skipsQueue(i)) {
+		if now >= w.places[i].pollAt || l.unpolled(i) || l.q.members[i].lastAttempt == 0 && (long || !l.q.skipsQueue(i)) {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)
 		}
 	}
+}
+
+// unpolled reports whether store i took part in a failed attempt and has no poll scheduled. This
+// happens if the store granted its vote and the lease was then parked without a ticket.
+func (l *Lease) unpolled(i int) bool {
+	m := &l.q.members[i]
+	scheduled := l.queue.places[i].pollAt != Never || l.queue.ready.Has(i) || m.busy
+	return !scheduled && m.lastAttempt != 0 && m.lastAttempt < l.q.attempt
 }
 
 // checkFutile moves a lease to the back of the queue if too few stores have responded for the
