@@ -277,7 +277,7 @@ func (q *Quorum) onLateGrant(now clock.Instant, i int, c call, a Response) {
 // onRejection handles a definite rejection.
 func (q *Quorum) onRejection(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
-	m.vote, m.forced, m.oldHolder = rejected, a.Forced, q.oldHolder(i, a)
+	m.vote, m.forced, m.oldHolder = rejected, a.Forced, q.oldHolder(now, i, a)
 	if q.phase != PhaseHeld || q.rejectedCounter == 0 && a.Token > q.maxToken {
 		q.rejectedCounter = max(q.rejectedCounter, a.Token)
 	}

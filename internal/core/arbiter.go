@@ -62,8 +62,10 @@ func (q *Quorum) verdict() (verdict, int) {
 // belong to an attempt in progress. Such a store does not arbitrate, because a vote left by a
 // crashed client would make every contender lose. The age is estimated on the assumption that
 // clients of a key use the same TTL, so a vote with a longer TTL appears younger than it is.
-func (q *Quorum) oldHolder(i int, a Response) bool {
-	return a.Outcome == Contended && a.Left > 0 && q.ttl-a.Left > max(10*q.hedgeAfter(i), hedgeNew)
+// It is the age at the start of this attempt, since contenders may all have waited for a slow store.
+func (q *Quorum) oldHolder(now clock.Instant, i int, a Response) bool {
+	age := q.ttl - a.Left - now.Sub(q.start)
+	return a.Outcome == Contended && a.Left > 0 && age > max(10*q.hedgeAfter(i), hedgeNew)
 }
 
 // requestArbitrated queries as many stores as a quorum needs. If some have voted for another client,
