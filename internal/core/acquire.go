@@ -111,11 +111,12 @@ func (q *Quorum) failAsContended(now clock.Instant) {
 
 // suspectStores returns the stores that cannot be presumed to work, because their previous call failed or
 // they have never responded. A waiter presumes the latter to work, since its polls correct the result,
-// and so does an order that queries the stores one by one.
+// and so does an order that queries the stores one by one. An attempt that has a vote must not keep it
+// to find out, because the winner of a split vote may need it.
 func (q *Quorum) suspectStores() (stores Set) {
 	for i := range q.members {
 		m := &q.members[i]
-		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues
+		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues && q.Votes() == 0
 		if (m.failing || untried) && !q.waitsForOldQuorum(i) {
 			stores = stores.With(i)
 		}
