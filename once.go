@@ -283,8 +283,15 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 	})
 	defer unlink()
 	for attempt, writer := 1, lease; ; attempt++ {
-		var err error
-		if writer, err = c.addTick(writer); err == nil {
+		write := c.writeTick
+		if writer != lease { // due has prepared the summary only for the history that the first lease found
+			write = c.rewriteTick
+		}
+		err := write(writer)
+		if err == nil {
+			writer, err = c.confirm(writer)
+		}
+		if err == nil {
 			return nil
 		}
 		if !errors.Is(err, ErrLost) {
@@ -303,14 +310,6 @@ func (c *onceCall) record(ctx context.Context, lease *Lease) error {
 		}
 		return errors.Join(ErrNotRemembered, err)
 	}
-}
-
-// addTick makes one attempt to record the tick as completed, and returns the lease for the next one.
-func (c *onceCall) addTick(lease *Lease) (*Lease, error) {
-	if err := c.writeTick(lease); err != nil {
-		return lease, err
-	}
-	return c.confirm(lease)
 }
 
 func (c *onceCall) writeTick(lease *Lease) error {
