@@ -242,7 +242,7 @@ func (rc *Recovery) noteBound(store int, s StepReading) {
 	switch {
 	case !rc.exact:
 	case rc.scanned.Has(store), rc.early:
-		rc.ceiling = max(rc.ceiling, s.Floor())
+		rc.ceiling = max(rc.ceiling, s.distinct(s.Floor()))
 	default:
 		rc.ceiling = max(rc.ceiling, s.DistinctBound())
 		if s.Ceiling > 0 && s.Clock > 0 { // a nested set has no clock, and no record to read without a scan
@@ -373,12 +373,13 @@ func (s StepReading) Bound() int64 {
 }
 
 // DistinctBound is like Bound, but differs from one recovery to the next. The resulting base identifies
-// the data of a store, so a store that loses its data twice must not get the same base twice. A bound
-// that is ahead of the clock stays constant on an idle store. It therefore gets an offset that grows
-// by one every 73 ms and wraps after 20 minutes, and so is worth at most 73 ms of tokens.
-func (s StepReading) DistinctBound() int64 {
+// the data of a store, so a store that loses its data twice must not get the same base twice.
+func (s StepReading) DistinctBound() int64 { return s.distinct(s.Bound()) }
+
+// distinct adds an offset to a bound that is ahead of the clock, and so stays constant on an idle store.
+// The offset grows by one every 73 ms and wraps after 20 minutes, so it is worth at most 73 ms of tokens.
+func (s StepReading) distinct(bound int64) int64 {
 	const bits = 14
-	bound := s.Bound()
 	if bound > s.Clock {
 		bound += s.Clock >> bits % (1 << bits)
 	}
