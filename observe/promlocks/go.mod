@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261226210737-bd8146609628
+	github.com/quorumlock/quorum v0.0.0-20261226212231-8c5ab5b1fa02
 )
 
 require (

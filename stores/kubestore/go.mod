@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261226210737-bd8146609628
+	github.com/quorumlock/quorum v0.0.0-20261226212231-8c5ab5b1fa02
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
