@@ -127,8 +127,8 @@ type Request struct {
 	ScanLimit time.Duration // the part of Limit that the scan may take
 }
 
-// RaiseRequest is the body of a Raise request, which ends a quarantine or, at an operator's request,
-// starts one.
+// RaiseRequest is the body of a Raise request, which raises a store's high-water mark and so ends its
+// quarantine. At an operator's request, it starts a quarantine instead.
 type RaiseRequest struct {
 	Quarantine string // the quarantine to end; a store in a different one rejects the request
 	Step       int64  // the highest step of a quorum, read after the quarantine period elapsed

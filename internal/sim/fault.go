@@ -339,7 +339,7 @@ const maxProbes = 16
 
 // recovered reports whether the simulation has recovered.
 func (sim *Simulation) recovered() bool {
-	if sim.probes > 0 || sim.recovering > 0 || sim.cfg.BackgroundBusy != nil && sim.cfg.BackgroundBusy() {
+	if sim.probes > 0 || sim.backgroundTasks > 0 || sim.cfg.BackgroundBusy != nil && sim.cfg.BackgroundBusy() {
 		return false
 	}
 	for _, c := range sim.clients {

@@ -69,7 +69,7 @@ func (c *Client) Operate(m machine, done func() bool) {
 	e := &operation{done: done}
 	e.driver = driver{c: c, m: m, operation: e, timer: never}
 	c.operations = append(c.operations, e)
-	c.sim.recovering++
+	c.sim.backgroundTasks++
 	e.settle()
 }
 
@@ -82,6 +82,6 @@ func (e *operation) settled() {
 func (e *operation) end() {
 	if !e.dead {
 		e.dead = true
-		e.c.sim.recovering--
+		e.c.sim.backgroundTasks--
 	}
 }

@@ -36,7 +36,7 @@ func (c *Client) startStoreRecovery(store int) {
 	r := &recovery{m: core.NewRecovery(cfg), store: store}
 	r.driver = driver{c: c, m: r.m, recovery: r, base: base, members: c.set.Members, timer: never}
 	c.recoveries[store] = r
-	sim.recovering++
+	sim.backgroundTasks++
 	r.m.Start(c.Now())
 	r.settle()
 }
@@ -46,7 +46,7 @@ func (c *Client) endRecoveries() {
 	for i, r := range c.recoveries {
 		if r != nil {
 			r.dead = true
-			c.sim.recovering--
+			c.sim.backgroundTasks--
 			c.recoveries[i] = nil
 		}
 	}
@@ -58,7 +58,7 @@ func (r *recovery) settled() {
 	}
 	r.dead = true
 	r.c.recoveries[r.store] = nil
-	r.c.sim.recovering--
+	r.c.sim.backgroundTasks--
 	if r.m.Quarantined() {
 		r.c.sim.report.Refills++
 		if r.m.WithoutQuorum() {

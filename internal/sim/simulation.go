@@ -20,25 +20,25 @@ type Simulation struct {
 	eventCount uint32 // numbers the events, to order those of one instant
 	hash       uint64
 
-	nodes      []node
-	clients    []*Client
-	keys       []*keyState
-	messages   []message
-	free       []int32       // indexes of unused messages
-	calls      []core.Call   // scratch buffer for calls being sent; empty between events
-	notices    []core.Notice // scratch buffer for notices being handled
-	sent       uint64
-	leases     int
-	blocked    [2][]uint8 // for requests and responses: the number of partitions between a client and a store
-	clogged    []time.Duration
-	lossy      []uint64
-	echo       []time.Duration
-	healed     bool // the second phase has begun
-	deadline   time.Duration
-	probes     int // clients that still have to acquire their locks in the second phase
-	recovering int
-	zone       *core.Rule // the strategy of each nested set
-	defaultSet *Set       // the set of all clients, unless Config.CurrentSet is set
+	nodes           []node
+	clients         []*Client
+	keys            []*keyState
+	messages        []message
+	free            []int32       // indexes of unused messages
+	calls           []core.Call   // scratch buffer for calls being sent; empty between events
+	notices         []core.Notice // scratch buffer for notices being handled
+	sent            uint64
+	leases          int
+	blocked         [2][]uint8 // for requests and responses: the number of partitions between a client and a store
+	clogged         []time.Duration
+	lossy           []uint64
+	echo            []time.Duration
+	healed          bool // the second phase has begun
+	deadline        time.Duration
+	probes          int        // clients that still have to acquire their locks in the second phase
+	backgroundTasks int        // running recoveries and membership operations
+	zone            *core.Rule // the strategy of each nested set
+	defaultSet      *Set       // the set of all clients, unless Config.CurrentSet is set
 
 	sameInstant int // events since the time last changed
 	report      *Report
