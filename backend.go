@@ -206,7 +206,8 @@ func (b *backend) leaseConfigFor(s *settings) *core.LeaseConfig {
 	switch {
 	case s == &b.locker.defaults:
 		return b.leaseConfig
-	case s.leaseConfig != nil && s.leaseConfig.Request.Set == uint64(b.fingerprint):
+	case s.leaseConfig != nil && s.leaseConfig.Request.Set == uint64(b.fingerprint) && s.leaseConfig.Rule == b.set.shape.Rule:
+		// The fingerprint ignores the order of the stores, but the rule refers to them by index.
 		return s.leaseConfig
 	}
 	return b.newLeaseConfig(s)
