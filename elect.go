@@ -39,7 +39,7 @@ func Preferred(yes bool) Option {
 //
 // If fn returns while the candidate is still the leader, Elect returns fn's error. After losing
 // leadership, it campaigns again. When ctx is done, it returns ctx's error joined with that of the
-// last term. Options and other errors are as for [Locker.Acquire].
+// last term. Options and other errors are as for [Locker.Acquire], except that [Shared] is ignored.
 //
 // [Locker.Leader] and [Locker.WatchLeader] identify the leader by its [Label].
 func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context, *Lease) error, options ...Option) error {
@@ -56,6 +56,9 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	}
 	if err != nil {
 		return b.opError("acquire", key, err)
+	}
+	if s.mode == ModeShared {
+		options = append(slices.Clone(options), Option{"Elect", true, func(s *settings) { s.mode = ModeExclusive }})
 	}
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
