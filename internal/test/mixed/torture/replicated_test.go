@@ -99,11 +99,16 @@ func (w *cluster) watchEndpoints() {
 	}
 	for addr, users := range users {
 		w.probes.Go(func() { // ends with ctx
-			// A reused connection could still lead to the agent from which the address has moved.
-			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: s.callLimit()}
+			// After an address has moved, a worker's open connections and its new ones lead to different agents.
+			reusing := &http.Client{Transport: &http.Transport{}, Timeout: s.callLimit()}
+			defer reusing.CloseIdleConnections()
+			dialing := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: s.callLimit()}
+			serves := func() bool {
+				return w.replicated.serves(reusing, addr) && (w.replicated.etcd != nil || w.replicated.serves(dialing, addr))
+			}
 			for last := clock.Machine().Now(); ctx.Err() == nil; pause(ctx, s.ttl/50) {
 				failed := false
-				for ; !w.replicated.serves(client, addr) && ctx.Err() == nil; pause(ctx, report.Tick) {
+				for ; !serves() && ctx.Err() == nil; pause(ctx, report.Tick) {
 					failed = true
 				}
 				now := clock.Machine().Now()
