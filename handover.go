@@ -54,7 +54,10 @@ func (l *Lease) Marshal() ([]byte, error) {
 		if h.Token > l.token {
 			h.Given = l.token
 		}
-		l.machine.Detach(now)
+		if l.machine.Detach(now); l.machine.Stage() == core.StageLost { // it has just ended, so Close may release its votes
+			err = l.lostError(LossReason(l.machine.Reason()))
+			return
+		}
 		l.cause = ErrReleased
 		l.emit(Event{Kind: EventHandedOver, Took: now.Sub(l.started)})
 		l.completeRelease(nil)
