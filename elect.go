@@ -57,9 +57,7 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	if err != nil {
 		return b.opError("acquire", key, err)
 	}
-	if s.mode == ModeShared {
-		options = append(slices.Clone(options), Option{"Elect", true, func(s *settings) { s.mode = ModeExclusive }})
-	}
+	options = append(slices.Clone(options), exclusive())
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
 		Acquire: func(ctx context.Context, onHolder func(string)) (*Lease, error) {
@@ -95,7 +93,7 @@ func (l *Locker) holdPreference(ctx context.Context, key string) {
 		s.noRenew, s.maxHold, s.minHold, s.heartbeat = false, 0, 0, 0
 	}}
 	for {
-		_ = l.Do(ctx, key, func(ctx context.Context, _ *Lease) error { <-ctx.Done(); return nil }, unlimited)
+		_ = l.Do(ctx, key, func(ctx context.Context, _ *Lease) error { <-ctx.Done(); return nil }, unlimited, exclusive())
 		if l.isClosed() || !sleep(ctx, watchInterval) {
 			return
 		}

@@ -219,6 +219,11 @@ func Shared() Option {
 	return Option{"Shared", true, func(s *settings) { s.mode = ModeShared }}
 }
 
+// exclusive overrides [Shared], which [Locker.Configure] can make the default during a call.
+func exclusive() Option {
+	return Option{"Shared", true, func(s *settings) { s.mode = ModeExclusive }}
+}
+
 // Label sets a human-readable description of the holder, of at most 200 bytes. It defaults to the
 // program name. The host name, process ID and start time are always appended. Contenders see a
 // prefix of the label in their errors, and [Locker.Inspect] shows all of it, so it must not

@@ -137,7 +137,7 @@ type slotCall struct {
 
 // acquire acquires a lock with the caller's options. Heartbeats are not due until the call returns.
 func (c *slotCall) acquire(ctx context.Context, key string, more ...Option) (*Lease, error) {
-	lease, err := c.locker.Acquire(ctx, key, slices.Concat(c.options, more)...)
+	lease, err := c.locker.Acquire(ctx, key, slices.Concat(c.options, []Option{exclusive()}, more)...)
 	if err == nil {
 		lease.expectHeartbeat(0)
 	}
