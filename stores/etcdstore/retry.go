@@ -141,12 +141,14 @@ func repeatable[R any](ctx context.Context, s *Store, send sender[R]) (R, error)
 }
 
 // memberFailed reports whether another member might succeed after err, which is the case after a
-// lost connection, a shutdown or a change of leader.
+// lost connection, a shutdown or a change of leader. A member that is being removed passes on the errors
+// of its Raft node, such as "raft: stopped", with the code Unknown.
 func memberFailed(err error) bool {
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		return known.Code() == codes.Unavailable
 	}
-	return status.Code(err) == codes.Unavailable
+	s, fromServer := status.FromError(err)
+	return fromServer && (s.Code() == codes.Unavailable || s.Code() == codes.Unknown)
 }
 
 // get reads keys.

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // response is the scripted result of one attempt. The last one of a script repeats.
@@ -74,6 +76,7 @@ func TestHedgedWriteReportsCopiesWithoutAResponse(t *testing.T) {
 		"frozen member":                {3, []response{noResponse, noResponse, commit}, commit, true, 3},
 		"all members frozen":           {3, []response{noResponse}, timeout, true, maxCopies},
 		"member stops":                 {3, []response{stopped, commit}, commit, true, 2},
+		"member is removed":            {3, []response{{err: rpctypes.Error(status.Error(codes.Unknown, "raft: stopped"))}, commit}, commit, true, 2},
 		"member stops, copy conflicts": {3, []response{stopped, conflict}, conflict, true, 2},
 		"no response, copy conflicts":  {3, []response{noResponse, conflict}, conflict, true, 2},
 		"slow commit, copy rejected":   {3, []response{slowCommit, {err: rpctypes.ErrNoLeader}}, commit, false, 2},
