@@ -5,14 +5,14 @@ go 1.26.7
 require (
 	github.com/creack/pty v1.1.24
 	github.com/hashicorp/consul/api v1.34.5
-	github.com/quorumlock/quorum v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/config v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/consulstore v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/etcdstore v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/kubestore v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/pgstore v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20261226212231-8c5ab5b1fa02
-	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20261226212231-8c5ab5b1fa02
+	github.com/quorumlock/quorum v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/config v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/consulstore v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/etcdstore v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/kubestore v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/pgstore v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20261226214051-7df00091482f
+	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20261226214051-7df00091482f
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.2
 	github.com/spf13/cobra v1.10.2

@@ -4,7 +4,7 @@ go 1.26.7
 
 require (
 	github.com/hashicorp/consul/api v1.34.5
-	github.com/quorumlock/quorum v0.0.0-20261226212231-8c5ab5b1fa02
+	github.com/quorumlock/quorum v0.0.0-20261226214051-7df00091482f
 )
 
 require (
