@@ -90,7 +90,8 @@ func (q *Quorum) requestVotes(now clock.Instant) {
 }
 
 // failAsContended fails the attempt as contention without waiting for the other stores, unless a quorum would
-// need doubtful ones. The rejection may then hide an outage, so it waits for their responses.
+// need doubtful ones. The rejection may then hide an outage, so it waits for their responses. An attempt that
+// has a vote queries all of them concurrently, because the winner of a split vote may need that vote.
 func (q *Quorum) failAsContended(now clock.Instant) {
 	unheard := q.awaited() | q.membersWhere(func(m *member) bool { return m.vote == notRequested })
 	doubtful := unheard & q.suspectStores()
@@ -100,7 +101,7 @@ func (q *Quorum) failAsContended(now clock.Instant) {
 	}
 	for n := range q.members {
 		due := q.membersWhere(func(m *member) bool { return m.vote == pending && !m.slow && !m.givenUp && !m.failing })
-		if q.cfg.Rule.Met(q.mayGrant()&^doubtful | due) {
+		if q.Votes() == 0 && q.cfg.Rule.Met(q.mayGrant()&^doubtful|due) {
 			return
 		}
 		if i := q.identity.Ranking.At(n); doubtful.Has(i) && q.members[i].vote == notRequested {
@@ -111,12 +112,11 @@ func (q *Quorum) failAsContended(now clock.Instant) {
 
 // suspectStores returns the stores that cannot be presumed to work, because their previous call failed or
 // they have never responded. A waiter presumes the latter to work, since its polls correct the result,
-// and so does an order that queries the stores one by one. An attempt that has a vote must not keep it
-// to find out, because the winner of a split vote may need it.
+// and so does an order that queries the stores one by one.
 func (q *Quorum) suspectStores() (stores Set) {
 	for i := range q.members {
 		m := &q.members[i]
-		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues && q.Votes() == 0
+		untried := m.hedgeDelay > 0 && !m.known && q.arbitrated() && !q.cfg.Queues
 		if (m.failing || untried) && !q.waitsForOldQuorum(i) {
 			stores = stores.With(i)
 		}
