@@ -25,7 +25,7 @@ type Slots struct {
 	verified atomic.Pointer[time.Time] // when the count last passed verifyCount; nil after a failure
 }
 
-// Slot is one held slot. A nil or zero Slot is not held, like a nil [Lease].
+// Slot is one held slot. A zero Slot is not held. Unlike a nil [Lease], a nil Slot must not be used.
 type Slot struct {
 	*Group
 	number int
@@ -258,12 +258,7 @@ func (s *Slot) Key() string {
 }
 
 // Number returns the slot's number, from 1 to n.
-func (s *Slot) Number() int {
-	if s.isZero() {
-		return 0
-	}
-	return s.number
-}
+func (s *Slot) Number() int { return s.number }
 
 // Token returns the fencing token of this slot. It orders the holders of this slot only, not
 // those of different slots.
@@ -273,32 +268,3 @@ func (s *Slot) Token() int64 {
 	}
 	return s.leases[len(s.leases)-1].Token()
 }
-
-// group returns the slot's leases. Slot declares the methods of Group again, because a promoted method
-// panics on a nil Slot.
-func (s *Slot) group() *Group {
-	if s == nil {
-		return nil
-	}
-	return s.Group
-}
-
-func (s *Slot) isZero() bool { return s.group().isZero() }
-
-// Leases calls [Group.Leases].
-func (s *Slot) Leases() []*Lease { return s.group().Leases() }
-
-// Context calls [Group.Context].
-func (s *Slot) Context() context.Context { return s.group().Context() }
-
-// Err calls [Group.Err].
-func (s *Slot) Err() error { return s.group().Err() }
-
-// Heartbeat calls [Group.Heartbeat].
-func (s *Slot) Heartbeat() { s.group().Heartbeat() }
-
-// Remaining calls [Group.Remaining].
-func (s *Slot) Remaining() time.Duration { return s.group().Remaining() }
-
-// Release calls [Group.Release].
-func (s *Slot) Release(ctx context.Context) error { return s.group().Release(ctx) }

@@ -324,7 +324,7 @@ func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 	for name, v := range map[string]any{
 		"nil lease": (*quorum.Lease)(nil), "zero lease": new(quorum.Lease),
 		"nil group": (*quorum.Group)(nil), "zero group": new(quorum.Group),
-		"nil slot": (*quorum.Slot)(nil), "zero slot": new(quorum.Slot),
+		"zero slot": new(quorum.Slot),
 	} {
 		value := reflect.ValueOf(v)
 		for i := range value.NumMethod() {
