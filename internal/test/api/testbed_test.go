@@ -215,7 +215,10 @@ func (b *bed) lockerOf(set *quorum.CombinedStore, options ...quorum.Option) *quo
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.t.Cleanup(func() { _ = l.Close(b.t.Context()) })
+	b.t.Cleanup(func() {
+		_ = l.Close(b.t.Context())
+		time.Sleep(time.Second) // the context is done, so Close has not waited for its releases
+	})
 	return l
 }
 
