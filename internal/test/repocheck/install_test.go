@@ -105,7 +105,7 @@ func (o *origin) expectCurrent(user func(...string) string, dir, file string) {
 func TestUsersInstallACommitWithoutTags(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	o.change("locker.go", "stores/redisstore/lua/acquire.lua", "stores/pgstore/sql/v2/batch.sql")
+	o.change("quorum.go", "stores/redisstore/lua/acquire.lua", "stores/pgstore/sql/v2/batch.sql")
 	o.run("scripts/require")
 	o.run("scripts/require", "--check")
 
@@ -117,7 +117,7 @@ func TestUsersInstallACommitWithoutTags(t *testing.T) {
 	version := user("list", "-m", "-f", "{{.Version}}", rootModule+"/cmd/quorum@"+query)
 	user("mod", "edit", "-require", rootModule+"/cmd/quorum@"+version)
 	o.expectCurrent(user, "cmd/quorum", "go.mod")
-	o.expectCurrent(user, ".", "locker.go")
+	o.expectCurrent(user, ".", "quorum.go")
 	o.expectCurrent(user, "stores/redisstore", "lua/acquire.lua")
 	o.expectCurrent(user, "stores/pgstore", "sql/v2/batch.sql")
 }
@@ -128,7 +128,7 @@ func TestPinCheckReportsOnlyChangesThatUsersLack(t *testing.T) {
 	o.run("scripts/require")
 	o.change("README.md", "strategy_test.go", "internal/testserver/doc.go", "cmd/quorum/main.go", "stores/etcdstore/compat_test.go")
 	o.run("git", "rm", "-q", "stores/mongostore/doc.go")
-	o.change("locker.go", "config/go.mod", "stores/redisstore/lua/acquire.lua")
+	o.change("quorum.go", "config/go.mod", "stores/redisstore/lua/acquire.lua")
 
 	out, err := o.try(o.dir, o.maintainer, "scripts/require", "--check")
 	if err == nil || !strings.Contains(out, "run scripts/require") {
@@ -140,7 +140,7 @@ func TestPinCheckReportsOnlyChangesThatUsersLack(t *testing.T) {
 		reported = append(reported, files)
 	}
 	slices.Sort(reported)
-	if want := []string{"config/go.mod", "locker.go", "stores/mongostore/doc.go", "stores/redisstore/lua/acquire.lua"}; !slices.Equal(reported, want) {
+	if want := []string{"config/go.mod", "quorum.go", "stores/mongostore/doc.go", "stores/redisstore/lua/acquire.lua"}; !slices.Equal(reported, want) {
 		t.Errorf("reported %q, want %q:\n%s", reported, want, out)
 	}
 }
@@ -168,14 +168,14 @@ func TestReleaseScriptTagsInstallableModules(t *testing.T) {
 		t.Errorf("the store requires the root module at %s, want %s", got, version)
 	}
 
-	o.change("locker.go")
+	o.change("quorum.go")
 	o.run("scripts/require")
 	user("get", store+"@main")
-	o.expectCurrent(user, ".", "locker.go")
+	o.expectCurrent(user, ".", "quorum.go")
 
-	o.change("locker.go")
+	o.change("quorum.go")
 	user("get", rootModule+"@main")
-	o.expectCurrent(user, ".", "locker.go")
+	o.expectCurrent(user, ".", "quorum.go")
 	user("list", "-m", store) // a downgrade of the root module would have removed it
 }
 
