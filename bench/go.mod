@@ -7,7 +7,7 @@ require (
 	github.com/go-analyze/charts v0.6.4
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/hashicorp/consul/api v1.34.5
-	github.com/jackc/pgx/v5 v5.12.0
+	github.com/jackc/pgx/v5 v5.13.0
 	github.com/quorumlock/quorum v0.0.0
 	github.com/quorumlock/quorum/stores/consulstore v0.0.0
 	github.com/quorumlock/quorum/stores/etcdstore v0.0.0

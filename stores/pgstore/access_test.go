@@ -4,6 +4,8 @@ package pgstore_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -36,6 +38,19 @@ func TestMutualTLS(t *testing.T) {
 			strings.Replace(dsn, node.Addr, shared(t).Addr, 1) + files(c.CA, c.Client): "the server does not speak TLS on this port",
 		},
 	}.Run(t)
+	t.Run("the key is missing during a rotation", func(t *testing.T) {
+		link := filepath.Join(t.TempDir(), "key")
+		if err := os.Symlink(c.Client.Key, link); err != nil {
+			t.Fatal(err)
+		}
+		s := acceptance.MustOpen(t, pgstore.Opener(), dsn+files(c.CA, testserver.KeyPair{Cert: c.Client.Cert, Key: link}))
+		if err := os.Remove(link); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.(*pgstore.Store).Setup(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 	for _, c := range []struct {
 		mode   string
 		warned bool

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/pgstore
 go 1.26.0
 
 require (
-	github.com/jackc/pgx/v5 v5.12.0
+	github.com/jackc/pgx/v5 v5.13.0
 	github.com/quorumlock/quorum v0.0.0-20261229085631-54e83973fe4e
 	golang.org/x/sync v0.22.0
 )

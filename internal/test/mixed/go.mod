@@ -20,7 +20,7 @@ replace (
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/jackc/pgx/v5 v5.12.0
+	github.com/jackc/pgx/v5 v5.13.0
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/quorumlock/quorum v0.0.0
 	github.com/quorumlock/quorum/mw/gocronmw v0.0.0
