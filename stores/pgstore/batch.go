@@ -27,11 +27,15 @@ var errNotBatched = errors.New("not batched")
 type batchCall = batch.Call[*operation, reply]
 
 // batchable reports whether o may share a transaction with other calls. A key that this
-// client waits for is excluded, because a batch would keep its row locked for longer.
+// client waits for is excluded, because a batch would keep its row locked for longer. Renewals
+// are not, because holders watch their keys too, and each would need a separate commit.
 func (s *Store) batchable(o *operation) bool {
 	fast := s.fast.Load()
 	mayBeInstalled := fast == fastAvailable || fast == fastUnknown
-	return o.hasFastPath() && mayBeInstalled && !s.listener.watching(o.Key)
+	if !o.hasFastPath() || !mayBeInstalled {
+		return false
+	}
+	return o.verb == quorum.VerbExtend || !s.listener.watching(o.Key)
 }
 
 // compatible reports whether two calls may share a batch. Releases are kept apart from votes,

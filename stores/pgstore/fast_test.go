@@ -216,6 +216,29 @@ func TestEveryVoteCommitsSynchronously(t *testing.T) {
 	}
 }
 
+// Holders watch their keys, to learn that they were evicted.
+func TestRenewalsOfWatchedKeysShareACommit(t *testing.T) {
+	s, schema, p := fresh(t)
+	var renewals []pgstore.TestCall
+	for _, key := range []string{"a", "b", "c"} {
+		r := newRequest(key, owner())
+		mustAcquire(t, s, r)
+		watch(t, s, key)
+		renewals = append(renewals, pgstore.TestCall{Verb: quorum.VerbExtend, Request: r})
+	}
+	_, err := s.Acquire(t.Context(), queued("c")) // a row with waiters takes another path through the batch
+	wantOutcome(t, err, quorum.OutcomeContended)
+	s.SendBatch(t.Context(), renewals)
+	for _, c := range renewals {
+		if c.Err != nil {
+			t.Errorf("renewal of %s: %v", c.Request.Key, c.Err)
+		}
+	}
+	if n := one[int](t, p, fmt.Sprintf("select count(distinct xmin::text) from %s.lock", schema)); n != 1 {
+		t.Errorf("the renewals took %d transactions, want 1", n)
+	}
+}
+
 func TestUserWhoCannotCreateFunctionsKeepsWorking(t *testing.T) {
 	admin, schema, p := fresh(t)
 	url := limitedUser(t, p, schema)
