@@ -35,9 +35,12 @@ type Status struct {
 	// stores have all their values.
 	LocksOnly bool
 	// ValuesLostAt is when a client last had to restore values from too few stores, so that some
-	// may be missing or stale. It is zero if that has not happened in the last 24 hours. New stores
-	// that waited out their quarantine instead of being initialized look like stores that lost everything.
+	// may be missing or stale. It is zero if that has not happened in the last 24 hours.
 	ValuesLostAt time.Time
+	// NoValuesFound reports that ValuesLostAt is set only because no store had any value to restore.
+	// The stores may have lost everything, but they look the same if they are new or serve only
+	// plain locks.
+	NoValuesFound bool
 }
 
 // StoreStatus is the state reported by one store.
@@ -273,6 +276,7 @@ func (b *backend) inspectValues(ctx context.Context, s *Status) {
 	}
 	r := b.values.Inspect(ctx, leaves, 2*b.queryLimit())
 	s.ValuesLostAt = r.LostAt
+	s.NoValuesFound = !r.LostAt.IsZero() && !r.HadValues
 	for _, i := range leaves {
 		s.Stores[i].ValuesErr, s.Stores[i].Restoring = r.Errs[i], r.Restoring[i]
 	}

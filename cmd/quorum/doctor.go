@@ -141,9 +141,7 @@ func (s *session) examine(ctx context.Context) (findings []finding, last *quorum
 		return nil, nil, err
 	}
 	findings = []finding{votingFinding(last)}
-	if text := view.LossText(last); text != "" {
-		findings = append(findings, finding{severity: warning, text: text})
-	}
+	findings = append(findings, lossFindings(last)...)
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
 	}
@@ -154,12 +152,30 @@ func (s *session) examine(ctx context.Context) (findings []finding, last *quorum
 	for k, store := range last.Stores {
 		findings = append(findings, storeFindings(words, last, store, members[k], samples[k], list.Stores[k].Err)...)
 		if text := s.handoverHint(ctx, store, members[k]); text != "" {
-			findings = append(findings, finding{severity: healthy, store: store.Name, text: "hint: " + text}) // it concerns only speed
+			findings = append(findings, hintFinding(store.Name, text))
 		}
 	}
 	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, defaultCallLimit))...)
 	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
 	return findings, last, nil
+}
+
+// lossFindings reports a recent loss of values. Stores without any value may never have had one, so
+// that case does not affect the exit code.
+func lossFindings(status *quorum.Status) []finding {
+	switch text := view.LossText(status); {
+	case text == "":
+		return nil
+	case status.NoValuesFound:
+		return []finding{{severity: healthy, text: text}}
+	default:
+		return []finding{{severity: warning, text: text}}
+	}
+}
+
+// hintFinding suggests an optional improvement, which does not affect the exit code.
+func hintFinding(store, text string) finding {
+	return finding{severity: healthy, store: store, text: "hint: " + text}
 }
 
 // handoverHint returns why a working store lacks the fast handover, or "".
@@ -222,6 +238,11 @@ func storeFindings(words view.Wording, set *quorum.Status, status quorum.StoreSt
 	if adviser, ok := quorum.As[quorum.Adviser](store); ok {
 		for _, text := range adviser.Advice() {
 			add(warning, "%s", text)
+		}
+	}
+	if hinter, ok := quorum.As[interface{ Hints() []string }](store); ok {
+		for _, text := range hinter.Hints() {
+			all = append(all, hintFinding(status.Name, text))
 		}
 	}
 	if status.Err == nil && listed != nil {

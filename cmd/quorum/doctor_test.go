@@ -51,6 +51,18 @@ func TestDoctorOnlyHintsAtFastHandover(t *testing.T) {
 	}
 }
 
+// hinting is a store that has a hint.
+type hinting struct{ quorum.Store }
+
+func (hinting) Hints() []string { return []string{"install a function"} }
+
+func TestDoctorDoesNotFailForAStoresHints(t *testing.T) {
+	found := storeFindings(view.Terminal{}, &quorum.Status{}, quorum.StoreStatus{Name: "a"}, hinting{memstore.New("a")}, nil, nil)
+	if want := []finding{{severity: healthy, store: "a", text: "hint: install a function"}}; !slices.Equal(found, want) {
+		t.Errorf("got %+v, want %+v", found, want)
+	}
+}
+
 // fakeSamples returns samples from a server with the given clock rate and round-trip time.
 func fakeSamples(rate float64, took time.Duration) (all []sample) {
 	start := time.Now()

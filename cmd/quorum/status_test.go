@@ -295,7 +295,11 @@ func TestStatusAndDoctorReportLostValues(t *testing.T) {
 			completeJobs(t, set, 1) // its client finds the loss
 			run(t, set, "status", recoveryFlag).expect(0).output("may run again")
 			run(t, set, "status", recoveryFlag, "--json").expect(0).output("values_lost_at")
-			run(t, set, "doctor", recoveryFlag).expect(exit.Failed).output("may run again")
+			want := exit.Failed
+			if tc.emptied == tc.stores { // they look like stores that never had a value
+				want = 0
+			}
+			run(t, set, "doctor", recoveryFlag).expect(want).output("may run again")
 		})
 	}
 }

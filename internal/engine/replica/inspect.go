@@ -12,6 +12,7 @@ type Report struct {
 	Errs      []error   // by store: why it cannot serve values
 	Restoring []bool    // by store: values are still being copied to it
 	LostAt    time.Time // the latest possible loss; see [Health]
+	HadValues bool      // a loss was detected in a set that is known to have had values
 }
 
 // Inspect probes the given stores. If one is incomplete, it starts the recovery and waits for it
@@ -56,9 +57,12 @@ func (r *Report) probe(ctx context.Context, all []Store, stores []int) (incomple
 		case !health[i].Complete:
 			incomplete = append(incomplete, i)
 		}
-		if health[i].LostAt.After(r.LostAt) {
-			r.LostAt = health[i].LostAt
+		for _, at := range []time.Time{health[i].LostAt, health[i].EmptyAt} {
+			if at.After(r.LostAt) {
+				r.LostAt = at
+			}
 		}
+		r.HadValues = r.HadValues || !health[i].LostAt.IsZero()
 	}
 	return incomplete
 }

@@ -22,6 +22,7 @@ const (
 type record struct {
 	progress
 	LostAt   time.Time  `json:"lost_at,omitzero"`   // when the store was last restored from too few others
+	EmptyAt  time.Time  `json:"empty_at,omitzero"`  // replaces LostAt if no store had a value; see Health
 	RaisedAt time.Time  `json:"raised_at,omitzero"` // see Set.KeepComplete
 	Check    emptyCheck `json:"empty_check,omitzero"`
 }
@@ -77,14 +78,22 @@ func updateRecord(ctx context.Context, store Store, edit func(*record) error) (r
 type Health struct {
 	Complete bool
 	LostAt   time.Time // when a possible loss was detected; zero if not within the last day
+	// EmptyAt is like LostAt for a recovery that found no value at all, as it also does in a set
+	// that never had any. It is stored separately because doctor, in every release, fails on LostAt.
+	EmptyAt time.Time
 }
 
 // Probe reads a store's health with a single request.
 func Probe(ctx context.Context, store Store) (Health, error) {
 	a, err := read(ctx, store, RecordKey)
-	h := Health{Complete: a.Complete}
-	if at := decodeRecord(a.Value).LostAt; time.Since(at) < lossRetention {
-		h.LostAt = at
+	r := decodeRecord(a.Value)
+	return Health{Complete: a.Complete, LostAt: ifRecent(r.LostAt), EmptyAt: ifRecent(r.EmptyAt)}, err
+}
+
+// ifRecent returns the time of a loss that is still reported, and otherwise the zero time.
+func ifRecent(at time.Time) time.Time {
+	if time.Since(at) < lossRetention {
+		return at
 	}
-	return h, err
+	return time.Time{}
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -175,6 +176,35 @@ func TestSourceThatLosesDataDuringTheCopyIsReported(t *testing.T) {
 		if h, _ := Probe(t.Context(), f.target); f.losses != 1 || h.LostAt.IsZero() {
 			t.Errorf("loss before %s: %d reports, health %+v", call, f.losses, h)
 		}
+	}
+}
+
+// The doctor of every release fails if a record has lost_at.
+func TestRecoveryWithoutAnyValueIsRecordedApartFromALoss(t *testing.T) {
+	f := newFixture()
+	for i, s := range []*fakeStore{f.target, f.source, f.stale} {
+		_ = s.wipe()
+		f.RecoveredWithoutQuorum(i)
+	}
+	w := NewWorker(&f.Set)
+	if err := w.Restore(t.Context()); err != nil || f.losses != 1 {
+		t.Fatalf("Restore = %v with %d reports, want one report", err, f.losses)
+	}
+	if text := f.target.values[RecordKey].Text; strings.Contains(text, "lost_at") {
+		t.Errorf("the record is %s, want no lost_at", text)
+	}
+	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); r.LostAt.IsZero() || r.HadValues {
+		t.Errorf("Inspect = %+v, want a possible loss without values", r)
+	}
+
+	if _, err := updateRecord(t.Context(), f.source, func(r *record) error {
+		r.LostAt = time.Now().Add(-time.Hour)
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); !r.HadValues {
+		t.Errorf("Inspect = %+v, which hides an earlier loss of values", r)
 	}
 }
 

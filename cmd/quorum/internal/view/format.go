@@ -48,7 +48,13 @@ func LossText(status *quorum.Status) string {
 	if status.ValuesLostAt.IsZero() {
 		return ""
 	}
-	return "too few stores were known to have all lock values at " + status.ValuesLostAt.UTC().Format(time.RFC3339) +
+	at := status.ValuesLostAt.UTC().Format(time.RFC3339)
+	if status.NoValuesFound {
+		return "the stores had no lock values when their quarantine ended at " + at +
+			": if they had any before, such as checkpoints, those are lost, and --once jobs completed before then may run again; " +
+			"ignore this if you use only plain locks or the stores were new"
+	}
+	return "too few stores were known to have all lock values at " + at +
 		": earlier values, such as checkpoints, may be missing or stale, and --once jobs completed before then may run again; " +
 		"ignore this if you use only plain locks or the stores were new"
 }
