@@ -19,13 +19,9 @@ func (s *Store) Advice() []string {
 	case fullPageWritesOff:
 		all = append(all, "full_page_writes is off, so a machine crash can corrupt tables; turn it on")
 	}
-	const install = "run Setup or acquire a lock with the CLI as the schema's owner, and grant EXECUTE on "
-	if s.needsOwner(s.fast.Load()) {
-		all = append(all, "locks are slower because the functions "+s.schema+".*_v2 are missing or not executable; "+install+"them")
-	}
-	if s.needsOwner(s.tickets.Load()) {
-		all = append(all, "the order of waiters depends on the server's clock because the function "+s.schema+
-			".ticket_v3 is missing or not executable; "+install+"it")
+	if s.publicFromDSN && s.createdTables.Load() {
+		all = append(all, "quorum created its tables and functions in the schema public, "+publicCause+
+			"; unless you intend that, drop them and remove the parameter before other clients use the store")
 	}
 	if s.sweeper.denied.Load() {
 		all = append(all, "idle rows cannot be deleted; grant DELETE on "+s.schema+".lock")
@@ -39,6 +35,29 @@ func (s *Store) Advice() []string {
 	}
 	if !s.limits.Watches {
 		all = append(all, "the driver of the *sql.DB does not support LISTEN, so waiters poll; use a pgx pool or ListenOn")
+	}
+	return all
+}
+
+// publicCause explains how a store usually comes to use the schema public.
+const publicCause = "because the DSN has schema=public, as Prisma's connection strings do"
+
+// Hints lists optional improvements, such as functions that the schema lacks. Unlike [Store.Advice],
+// they are not logged, and quorum doctor shows them without failing. The store learns which
+// functions exist from Setup or an acquisition.
+func (s *Store) Hints() []string {
+	var all []string
+	const install = "run Setup or acquire a lock with the CLI as the schema's owner, and grant EXECUTE on "
+	if s.needsOwner(s.fast.Load()) {
+		all = append(all, "locks are slower because the functions "+s.schema+".*_v2 are missing or not executable; "+install+"them")
+	}
+	if s.needsOwner(s.tickets.Load()) {
+		all = append(all, "the order of waiters depends on the server's clock because the function "+s.schema+
+			".ticket_v3 is missing or not executable; "+install+"it")
+	}
+	if s.publicFromDSN && !s.createdTables.Load() {
+		all = append(all, "quorum's tables and functions are in the schema public, "+publicCause+
+			"; a migration tool may drop them, but locks in another schema are independent, so change it only while all clients are stopped")
 	}
 	return all
 }

@@ -89,7 +89,7 @@ func (s *Store) send(ctx context.Context, limit time.Duration, q query) error {
 
 // sendOnce runs q on one connection. The timeout starts once it has the connection.
 func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) error {
-	c, err := s.connect(ctx)
+	c, err := s.connect(ctx, limit)
 	if err != nil {
 		return quorum.Undelivered(fmt.Errorf("connect: %w", err))
 	}

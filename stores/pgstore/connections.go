@@ -18,8 +18,9 @@ const (
 
 // connect returns a connection. After a password rotation the server rejects new
 // connections but keeps serving open ones, so it then waits for one of those.
-func (s *Store) connect(ctx context.Context) (conn, error) {
-	c, err := s.db.conn(ctx)
+// limit is the call's timeout, or 0.
+func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) {
+	c, err := s.responsiveConn(ctx, limit)
 	for end := uptime() + connectLimit; strings.HasPrefix(stateOf(err), "28") && uptime() < end; {
 		if idle, busy := s.db.stats(); idle > 0 {
 			c, err = s.db.conn(ctx)

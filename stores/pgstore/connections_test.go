@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -86,6 +87,66 @@ func TestDeadConnectionsCostOneCall(t *testing.T) {
 				t.Errorf("%d calls failed", failed)
 			}
 		})
+	}
+}
+
+// A gateway drops connections silently once they have been idle for long enough that pgx pings them.
+func TestConnectionsDroppedWhileIdleCostNoCall(t *testing.T) {
+	pools := maps.Clone(handles)
+	pools["full pool from a DSN"] = func(t *testing.T, url, schema string, _ int) (*pgstore.Store, error) {
+		s := acceptance.MustOpen(t, pgstore.Opener(), url+"&pool_max_conns=1&schema="+schema).(*pgstore.Store)
+		return s, s.Setup(t.Context())
+	}
+	for name, open := range pools {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, schema, _ := fresh(t)
+			p := testserver.NewProxy(t, shared(t).Addr)
+			s, err := open(t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1), schema, 4)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer p.Cut() // otherwise closing the pool waits for the dropped connections
+			p.DropExisting()
+			time.Sleep(1100 * time.Millisecond)
+			r := newRequest("k", owner())
+			r.Limit = 4 * time.Second
+			ctx, cancel := context.WithTimeout(t.Context(), r.Limit)
+			defer cancel()
+			if _, err := s.Acquire(ctx, r); err != nil {
+				t.Fatal(err)
+			}
+			mustRelease(t, s, r)
+		})
+	}
+}
+
+// The only connection responds late to a ping, and the server accepts no other.
+func TestSlowIdleConnectionStillServesTheCall(t *testing.T) {
+	t.Parallel()
+	_, schema, admin := fresh(t)
+	p := testserver.NewProxy(t, shared(t).Addr)
+	s := store(t, pool(t, strings.Replace(limitedUser(t, admin, schema), shared(t).Addr, p.Addr, 1)), pgstore.Schema(schema))
+	run(t, admin, "alter role "+schema+" nologin")
+	time.Sleep(1100 * time.Millisecond)
+	r := newRequest("k", owner())
+	r.Limit = 2 * time.Second
+	p.Silence()
+	defer time.AfterFunc(r.Limit*3/4, p.Resume).Stop()
+	if _, err := s.Acquire(t.Context(), r); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestErrorAtTheConnectionLimitNamesIt(t *testing.T) {
+	t.Parallel()
+	_, schema, p := fresh(t)
+	url := limitedUser(t, p, schema)
+	run(t, p, "alter role "+schema+" connection limit 0") // it has the same SQLSTATE as max_connections
+	_, err := acceptance.MustOpen(t, pgstore.Opener(), url+"&schema="+schema).Acquire(t.Context(), newRequest("k", owner()))
+	wantOutcome(t, err, quorum.OutcomeUndelivered)
+	if text := err.Error(); !strings.Contains(text, "max_connections") || !strings.Contains(text, "CONNECTION LIMIT") {
+		t.Errorf("got %v, want an error that names both limits", err)
 	}
 }
 

@@ -45,7 +45,8 @@
 // Each request is one statement that calls a function on the server, and one round trip.
 // Concurrent requests for different keys share a statement and a commit; one whose row is
 // locked at that moment is sent again separately. pgx adds a round trip to test a connection
-// that has been idle for a second.
+// that has been idle for a second. If that test takes half of the call's timeout, the store
+// also tries another connection.
 //
 // Votes commit synchronously, even if synchronous_commit is off. Releases and queue entries
 // need not, because losing one in a crash only delays a waiter.
@@ -65,7 +66,8 @@
 //	quorum.value     one row per lock value; see quorum.Lease.SetValue
 //
 // Functions whose names end in _v2 are optional fast paths, and ticket_v3 makes the order of
-// waiters independent of the clock. Clients with and without them can share a schema.
+// waiters independent of the clock. Clients with and without them can share a schema;
+// [Store.Hints] reports those that are missing.
 //
 // To release a lock manually, delete its row:
 //

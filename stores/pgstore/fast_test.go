@@ -249,14 +249,15 @@ func TestUserWhoCannotCreateFunctionsKeepsWorking(t *testing.T) {
 		"running": running, "without Setup": withoutSetup(t, q, schema), "with Setup": store(t, q, pgstore.Schema(schema)),
 		"from a DSN": acceptance.MustOpen(t, pgstore.Opener(), url+"&schema="+schema).(*pgstore.Store),
 	}
-	check := func(wantAdvice bool) {
+	check := func(wantHint bool) {
 		t.Helper()
 		for name, s := range clients {
 			useNewKeys(t, s, 8, 1)
 			useNewKeys(t, s, 1, 1)
-			if advice := fmt.Sprint(s.Advice()); strings.Contains(advice, "_v2") != wantAdvice {
-				t.Errorf("%s: unexpected advice %s", name, advice)
+			if hints := fmt.Sprint(s.Hints()); strings.Contains(hints, "_v2") != wantHint {
+				t.Errorf("%s: unexpected hints %s", name, hints)
 			}
+			wantNoAdviceAbout(t, s, "_v2")
 		}
 	}
 	check(true)

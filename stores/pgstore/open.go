@@ -95,6 +95,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	}
 	s.owned = pool
 	s.autoSetup = true
+	s.publicFromDSN = s.schema == "public"
 	s.idleTimeout = config.MaxConnIdleTime
 	s.allowsPlaintext = (query.Has("sslrootcert") || query.Has("sslcert")) && slices.ContainsFunc(slices.Concat(hosts...), plaintext)
 	return s, nil

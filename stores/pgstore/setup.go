@@ -10,7 +10,7 @@ import (
 
 // setupLock is the advisory lock that a Setup holds until the end of its transaction,
 // so that no two run at the same time.
-const setupLock = 0x71756f72756d // "quorum"
+const setupLock int64 = 0x71756f72756d // "quorum"
 
 // setupLimit bounds a Setup that the store runs by itself.
 const setupLimit = 30 * time.Second
@@ -18,6 +18,10 @@ const setupLimit = 30 * time.Second
 // Setup creates the store's schema, tables and functions, or adds what an earlier version
 // did not create. It changes no lock, and any number of processes may call it at any time.
 // If nothing is missing it only reads.
+//
+// The owner of the lock table becomes the owner of what Setup adds, so that a short-lived role
+// that inherits from it can be dropped later. Setup also transfers optional functions that
+// belong to such a role, if that role or a superuser calls it.
 //
 // On an existing schema, Setup also succeeds for a user who cannot create anything. Until
 // the schema's owner runs it, locks are then slower, the order of waiters depends on the
@@ -37,19 +41,19 @@ func (s *Store) Setup(ctx context.Context) error {
 func (s *Store) setup(ctx context.Context) (locks bool, err error) {
 	s.setupMu.Lock()
 	defer s.setupMu.Unlock()
-	c, err := s.connect(ctx)
+	c, err := s.connect(ctx, 0)
 	if err != nil {
 		return false, s.setupError(quorum.Undelivered(err))
 	}
 	defer c.done()
 	// A script is one transaction, so a failure leaves nothing behind.
 	install := func(script string) error {
-		return c.script(ctx, fmt.Sprintf("select pg_advisory_xact_lock(%d);\n%s", setupLock, script))
+		return c.script(ctx, fmt.Sprintf("select pg_advisory_xact_lock(%d);\n%s%s", setupLock, script, s.sql.transfer))
 	}
 	var version string
-	var values, creates bool
+	var values, creates, transfersFast, transfersTicket bool
 	var fast, tickets fastState
-	err = c.row(ctx, query{text: s.sql.readVersion, into: []any{&version, &values, &creates, &fast, &tickets}})
+	err = c.row(ctx, query{text: s.sql.readVersion, into: []any{&version, &values, &creates, &fast, &tickets, &transfersFast, &transfersTicket}})
 	if err != nil && !missing(err) {
 		return false, s.setupError(err)
 	}
@@ -60,17 +64,22 @@ func (s *Store) setup(ctx context.Context) (locks bool, err error) {
 			}
 			return false, s.setupError(err)
 		}
+		s.createdTables.Store(version == "")
 		values = true
 		fast, tickets = fastAvailable, fastAvailable
 	}
-	if fast == fastInstallable && install(s.sql.makeFast) == nil { // Advice reports a failure
-		fast = fastAvailable
+	// installOptional returns the new state of optional functions. Hints reports a failure.
+	installOptional := func(script string, state fastState, transfers bool) fastState {
+		if state != fastInstallable && !transfers {
+			return state
+		}
+		if err := install(script); err != nil {
+			return state
+		}
+		return fastAvailable
 	}
-	if tickets == fastInstallable && install(s.sql.makeTicket) == nil {
-		tickets = fastAvailable
-	}
-	s.fast.Store(fast)
-	s.tickets.Store(tickets)
+	s.fast.Store(installOptional(s.sql.makeFast, fast, transfersFast))
+	s.tickets.Store(installOptional(s.sql.makeTicket, tickets, transfersTicket))
 	switch {
 	case values:
 		return true, nil

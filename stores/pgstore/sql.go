@@ -62,7 +62,7 @@ var ticketSQL string
 type statements struct {
 	setup, version           string
 	makeValues, makeFast     string
-	readVersion              string
+	readVersion, transfer    string
 	ask, askLocked, release  string
 	fast                     [3]string // indexed by quorum.Verb
 	batch, sweep             string
@@ -78,14 +78,19 @@ type statements struct {
 
 // functionStateSQL evaluates to the [fastState] of a function. Its owner can change what other
 // users execute, so installing it requires a privilege that allows that anyway,
-// and that normally only the owner of the tables has.
+// and membership in the role that owns the tables, which will own the function.
 const functionStateSQL = `case when has_function_privilege(to_regproc('SCHEMA.FUNCTION'), 'execute') then 1
 	when to_regproc('SCHEMA.FUNCTION') is null and has_schema_privilege(to_regnamespace('SCHEMA')::oid, 'create')
-		and has_table_privilege(to_regclass('SCHEMA.lock'), 'trigger with grant option') then 2 else 3 end`
+		and has_table_privilege(to_regclass('SCHEMA.lock'), 'trigger with grant option')
+		and pg_has_role(` + tableOwnerSQL + `, 'member') then 2 else 3 end`
 
 // fastStatesSQL evaluates to the states of sql/v2 and sql/v3.
-var fastStatesSQL = strings.ReplaceAll(functionStateSQL, "FUNCTION", "batch_v2") + ", " +
-	strings.ReplaceAll(functionStateSQL, "FUNCTION", "ticket_v3")
+var fastStatesSQL = forOptionalFunctions(functionStateSQL)
+
+// forOptionalFunctions repeats an expression for a function of sql/v2 and one of sql/v3.
+func forOptionalFunctions(expression string) string {
+	return strings.ReplaceAll(expression, "FUNCTION", "batch_v2") + ", " + strings.ReplaceAll(expression, "FUNCTION", "ticket_v3")
+}
 
 // askQuery calls the general function for Acquire and Extend.
 //
@@ -161,8 +166,9 @@ func statementsFor(schema string) statements {
 		makeValues: place.Replace(makeValuesSQL),
 		makeFast:   place.Replace(conditionsSQL + singleSQL + batchSQL),
 		readVersion: place.Replace(`select SCHEMA.version(), to_regclass('SCHEMA.value') is not null,
-			has_schema_privilege(to_regnamespace('SCHEMA')::oid, 'create'), ` + fastStatesSQL),
-		ask: place.Replace(askQuery), askLocked: place.Replace(afterRestart(askQuery)),
+			has_schema_privilege(to_regnamespace('SCHEMA')::oid, 'create'), ` + fastStatesSQL + ", " + forOptionalFunctions(transferableSQL)),
+		transfer: place.Replace(transferSQL),
+		ask:      place.Replace(askQuery), askLocked: place.Replace(afterRestart(askQuery)),
 		makeTicket:    place.Replace(ticketSQL),
 		askWithTicket: place.Replace(withTicket(askQuery)), askLockedWithTicket: place.Replace(afterRestart(withTicket(askQuery))),
 		acquireWithTicket: place.Replace(acquireWithTicketQuery), batchWithTickets: place.Replace(batchWithTicketsQuery),

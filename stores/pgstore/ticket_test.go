@@ -68,9 +68,10 @@ func TestSchemaWithoutTheTicketFunctionWorksAndIsUpgraded(t *testing.T) {
 	run(t, p, fmt.Sprintf("drop function %s.ticket_v3", schema))
 	for name, s := range map[string]*pgstore.Store{"running": running, "new": withoutSetup(t, q, schema)} {
 		useNewKeys(t, s, 8, 2)
-		if advice := fmt.Sprint(s.Advice()); !strings.Contains(advice, "ticket_v3") || strings.Contains(advice, "_v2") {
-			t.Errorf("%s: unexpected advice %s", name, advice)
+		if hints := fmt.Sprint(s.Hints()); !strings.Contains(hints, "ticket_v3") || strings.Contains(hints, "_v2") {
+			t.Errorf("%s: unexpected hints %s", name, hints)
 		}
+		wantNoAdviceAbout(t, s, "ticket_v3")
 	}
 	useNewKeys(t, acceptance.MustOpen(t, pgstore.Opener(), shared(t).URL()+"&schema="+schema), 1, 1)
 	await(t, "the function to be installed", func() bool { return one[bool](t, p, "select to_regproc($1) is not null", schema+".ticket_v3") })
