@@ -37,6 +37,15 @@ DEFAULT_TTL, SCAN_LIMIT = 15, 10  # in seconds
 MAX_IDLE = 60  # in seconds; a firewall may silently drop a connection that is idle for longer
 STEP_BITS = 26
 RECORD = "{quorum}:record"
+DEMOTED = ("READONLY", "MASTERDOWN")  # the server is a replica, and its address may lead to the primary by now
+TRANSIENT = ("LOADING", "BUSY", "NOSCRIPT", "TRYAGAIN")
+REMEDIES = {
+    "NOAUTH": "this client does not support passwords",
+    "NOPERM": "give the default user the permissions in docs/stores/redis.md",
+    "READONLY": "if this outlasts a failover, use the address of the primary",
+    "MASTERDOWN": "if this outlasts a failover, use the address of the primary",
+    "OOM": "free memory on the server, or raise maxmemory",
+}
 
 
 def now() -> float:
@@ -110,6 +119,16 @@ def parse_dsn(dsn: str) -> tuple[str, tuple[str, int], bool]:
 
 class Refused(Exception):
     """The server responded with an error, or is not safe to use for locks."""
+
+    @property
+    def code(self) -> str:
+        """Return the first word of an error response. Redis 6 quotes the code of a command that fails in a script."""
+        quoted = re.search(r"@user_script: ?[0-9]+: -([A-Z]+) ", str(self))
+        return quoted[1] if quoted else str(self).partition(" ")[0]
+
+
+class Unsafe(Refused):
+    """The server could grant a lock twice."""
 
 
 class Mismatch(Refused):
@@ -221,6 +240,7 @@ class Store:
         self.run_id: str | None = None
         self.abandoned = -math.inf  # when a request was last left without a response
         self._idle: list[_Connection] = []
+        self._warned: set[str] = set()
 
     def _connect(self) -> _Connection:
         """Connect, check the server and load the scripts, which embed its run ID in order to detect a restart."""
@@ -231,7 +251,9 @@ class Store:
             problem = self._problem(connection, info)
             if problem:
                 self._warn("excluded from voting: " + problem)
-                raise Refused(f"store {self.name}: {problem}")
+                raise Unsafe(f"store {self.name}: {problem}")
+            if not info["run_id"].strip("0"):
+                self._warn("the run_id is all zeros, so a failover can go unnoticed and give a lock to two holders; use another server")
             self._load_scripts(connection, info["run_id"], int(info.get("redis_version", "0").split(".")[0]))
             self.run_id = info["run_id"]
             return connection
@@ -239,8 +261,21 @@ class Store:
             connection.close()
             raise
 
-    def _warn(self, text: str) -> None:
-        warnings.warn(f"quorum: store {self.name}: {text}", RuntimeWarning, stacklevel=1)
+    def _warn(self, text: str, cause: str = "") -> None:
+        """Warn once for each cause, which defaults to the text."""
+        cause = cause or text
+        if cause not in self._warned:
+            self._warned.add(cause)
+            warnings.warn(f"quorum: store {self.name}: {text}", RuntimeWarning, stacklevel=1)
+
+    def warn_about(self, error: Refused) -> None:
+        """Report an error response that waiting will not fix, and that would otherwise look like a held lock."""
+        if isinstance(error, Unsafe) or error.code in TRANSIENT:
+            return
+        # The server can quote a script's arguments, which include the owner ID.
+        text = re.sub(r"[0-9a-f]{32,}", "...", str(error).partition(", with args")[0])
+        remedy = REMEDIES.get(error.code, "check the server's configuration and log")
+        self._warn(f"cannot grant locks ({text}); {remedy}", cause=text if error.code == "ERR" else error.code)
 
     def _problem(self, connection: _Connection, info: dict[str, str]) -> str | None:
         """Return why the server is not safe to use, or None."""
@@ -301,8 +336,10 @@ class Store:
         """Send a command on a connection that the caller gives up."""
         try:
             response = connection.send(*args)
-        except Refused:
+        except Refused as e:
             self._idle.append(connection)
+            if e.code in DEMOTED:
+                self.close()
             raise
         except BaseException:
             self.abandoned = now()
@@ -322,7 +359,7 @@ class Store:
             try:
                 return self._send(connection, "EVALSHA", connection.sha[script], len(keys), *keys, *args)
             except Refused as e:
-                if not str(e).startswith("NOSCRIPT"):
+                if e.code != "NOSCRIPT" and e.code not in DEMOTED:
                     raise
             except ConnectionError:  # a proxy or a rebooted host resets a connection only when it is used
                 if connection.process != _process():
@@ -458,7 +495,11 @@ class Lock:
         keys, packed = command(script, self.key, self.owner, self.attempt, **fields)
         try:
             return store.run(script, keys, packed)
-        except (OSError, Refused):
+        except Refused as e:
+            if script == "acquire":  # a warning can be an exception, which must not interrupt a release
+                store.warn_about(e)
+            return None
+        except OSError:
             return None
 
     def _ask(self, store: Store, how: str, floor: int) -> str:
@@ -472,7 +513,9 @@ class Lock:
             try:
                 if self.locks.end_quarantine(store):
                     answer = self._run("acquire", store, **fields)
-            except (OSError, Refused):
+            except Refused as e:
+                store.warn_about(e)
+            except OSError:
                 pass
         if isinstance(answer, str):  # "token previous", optionally followed by a ticket
             token, _, *ticket = answer.split(" ")

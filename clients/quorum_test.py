@@ -102,6 +102,9 @@ class ServerChecks(unittest.TestCase):
             safe + "server_mode:cluster": "rejected",
             safe + "redis_mode:cluster": "rejected",
             safe + "run_id:": "rejected",
+            safe + "run_id:0": "warned",
+            safe + "run_id:" + "0" * 40: "warned",
+            safe + "run_id:0a0": "accepted",
             "server_mode:sentinel": "rejected",
             "maxmemory:0 maxmemory_policy:volatile-lru": "accepted",
             "maxmemory:8 maxmemory_policy:volatile-lru": "rejected",
@@ -119,6 +122,44 @@ class ServerChecks(unittest.TestCase):
 
     def test_never_full_permits_an_evicting_policy(self) -> None:
         self.assertEqual(self.verdict("maxmemory_policy:volatile-lru", dsn="redis://h?never_full=true"), "accepted")
+
+
+class ErrorResponses(unittest.TestCase):
+    def warnings_for(self, failing: str, *errors: str) -> list[str]:
+        """Return the warnings of three acquisitions for each error with which a command fails."""
+        def send(_connection: object, command: str, *args: object) -> object:
+            if command == failing:
+                raise quorum.Refused(error.format(args=args))
+            return {"INFO": "run_id:abc\r\nredis_version:7.2.4\r\nmaxmemory_policy:noeviction\r\nmaxmemory:0", "SCRIPT": "sha"}[command]
+
+        locks = quorum.Locks(["redis://h"])
+        server = mock.patch.object(quorum._Connection, "send", send)
+        with mock.patch("socket.create_connection"), server, warnings.catch_warnings(record=True) as seen:
+            warnings.simplefilter("always")
+            for error in errors * 3:  # noqa: B007 (send reads it)
+                self.assertIsNone(locks.acquire("k"))
+        return [str(warning.message) for warning in seen]
+
+    def test_a_server_that_cannot_grant_locks_causes_one_warning(self) -> None:
+        for command, error, remedy in [
+            ("INFO", "NOAUTH Authentication required.", "passwords"),
+            ("INFO", "ERR max number of clients reached", "max number of clients"),
+            ("SCRIPT", "NOPERM this user has no permissions to run the 'script|load' command", "permissions in"),
+            ("EVALSHA", "READONLY You can't write against a read only replica.", "primary"),
+            ("EVALSHA", "ERR Error running script (call to f_1): @user_script:9: @user_script: 9: -READONLY You can't", "primary"),
+            ("EVALSHA", "ERR unknown command 'EVALSHA', with args beginning with: {args}", "unknown command"),
+            ("EVALSHA", "OOM rejected {args}", "maxmemory"),
+        ]:
+            with self.subTest(error):
+                (text,) = self.warnings_for(command, error)
+                self.assertRegex(text, "store redis://h: .*" + remedy)
+                self.assertNotRegex(text, "[0-9a-f]{32}")
+
+    def test_each_cause_has_its_own_warning(self) -> None:
+        self.assertEqual(len(self.warnings_for("EVALSHA", "OOM no memory", "READONLY replica")), 2)
+
+    def test_transient_errors_cause_no_warning(self) -> None:
+        self.assertEqual(self.warnings_for("EVALSHA", "LOADING Redis is loading", "BUSY Redis is busy"), [])
 
 
 class Platforms(unittest.TestCase):
@@ -440,6 +481,17 @@ class Connections(WithServers):
 
     def test_a_connection_that_a_firewall_may_have_dropped_is_not_used(self) -> None:
         with mock.patch.object(quorum, "now", return_value=quorum.now() + quorum.MAX_IDLE + 1):
+            self.acquire(self.locks).release()
+        self.assertEqual([len(proxy.clients) for proxy in self.proxies], [2, 2, 2])
+
+    def test_a_switchover_that_leaves_connections_open_is_followed(self) -> None:
+        def demoted(client: socket.socket, _forward: object) -> None:
+            client.sendall(b"-READONLY You can't write against a read only replica.\r\n")
+
+        for proxy in self.proxies:
+            proxy.faults.append(demoted)
+        with warnings.catch_warnings():
+            warnings.simplefilter("error", RuntimeWarning)
             self.acquire(self.locks).release()
         self.assertEqual([len(proxy.clients) for proxy in self.proxies], [2, 2, 2])
 
