@@ -1,3 +1,3 @@
 package httpconn
 
-const FailureLimit = failureLimit
+const FailureLimit, MaxIdle = failureLimit, maxIdle

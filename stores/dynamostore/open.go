@@ -24,6 +24,10 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// maxIdle is how long a connection may be idle and still be used. Gateways drop idle connections
+// silently, and a write that gets no response cannot be repeated.
+var maxIdle = 10 * time.Second
+
 // Opener returns the [quorum.Opener] for DSNs such as
 //
 //	dynamodb://locks?region=eu-west-1
@@ -114,6 +118,7 @@ func connect(ctx context.Context, dsn *url.URL, tlsConfig func() *tls.Config) (*
 	}
 	transport := cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport() // a copy, with the roots from AWS_CA_BUNDLE
 	transport.DisableKeepAlives, transport.MaxIdleConnsPerHost = false, transport.MaxIdleConns
+	transport.IdleConnTimeout = maxIdle
 	// With HTTP/2, requests would keep using a connection after it has timed out.
 	transport.ForceAttemptHTTP2 = false
 	transport.TLSNextProto = nil

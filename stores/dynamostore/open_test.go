@@ -156,7 +156,7 @@ func testConnectionLifetime(t *testing.T, server *testserver.DynaliteServer) {
 		t.Errorf("got %d open connections and the errors %q, want only the former", open.Load(), errs)
 	}
 	must(t, set.Close())
-	acceptance.Poll(t, time.Minute, "the connections to close", func() bool { return open.Load() == 0 }) // idle ones last 90 s
+	acceptance.Poll(t, time.Minute, "the connections to close", func() bool { return open.Load() == 0 }) // idle ones last 10 s
 }
 
 func testDroppedConnections(t *testing.T, server *testserver.DynaliteServer) {
@@ -181,6 +181,21 @@ func testDroppedConnections(t *testing.T, server *testserver.DynaliteServer) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, _, err := s.Driver().Get(ctx, "test.a")
+	must(t, err)
+}
+
+func TestConnectionThatWasDroppedWhileIdleCostsNoWrite(t *testing.T) {
+	const maxIdle = 300 * time.Millisecond
+	dynamostore.SetMaxIdle(t, maxIdle)
+	x, p := proxied(t, testserver.Dynalite(t))
+	network := testserver.NewProxy(t, p.Listener.Addr().String())
+	s, _ := quorum.As[*dynamostore.Store](acceptance.MustOpen(t, dynamostore.Opener(), table{"http://" + network.Addr, x.name}.dsn()))
+	must(t, s.Setup(t.Context()))
+	network.DropExisting()
+	<-time.After(2 * maxIdle)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	_, err := s.Driver().Put(ctx, "test.a", []byte("1"), "")
 	must(t, err)
 }
 
