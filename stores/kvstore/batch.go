@@ -29,6 +29,9 @@ func (s *Store) runBatch(ctx context.Context, jobs []*job) error {
 	if jobs[0].group.write {
 		run = (*batch).update
 	}
+	for _, j := range jobs {
+		b.lost = max(b.lost, j.call.lost)
+	}
 	err := run(b, ctx)
 	for _, j := range b.jobs {
 		b.reject(j, err)
@@ -112,7 +115,7 @@ func (b *batch) try(ctx context.Context, snap *snapshot) (next *snapshot, done b
 		if snap.guessed { // the lock may have become free
 			return nil, false, nil
 		}
-		b.dismissWaiters()
+		b.dismissWaiters(&snap.entry.lock)
 		return snap, false, nil
 	}
 	return b.putLock(ctx, snap, l)
@@ -249,12 +252,16 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 			return next, false, nil
 		}
 		b.lost++
-		if waits {
+		limit := conflictPause(&snap.entry.lock, l, b.lost, took)
+		if !changesVotes(&snap.entry.lock.state, &l.state) {
+			b.dismissReleases(limit)
+		}
+		if b.onlyWaits(snap, l) {
 			b.startYield(&snap.entry.lock, took)
-			b.dismissWaiters()
+			b.dismissWaiters(&snap.entry.lock)
 			return next, false, nil
 		}
-		if limit := conflictPause(&snap.entry.lock, l, b.lost, took); limit > 0 {
+		if limit > 0 && len(b.jobs) > 0 {
 			return nil, false, pause(ctx, limit)
 		}
 		return next, false, nil

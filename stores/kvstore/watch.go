@@ -72,6 +72,9 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	for {
 		shortest := max(s.config.Poll, time.Duration(s.latency.Load()))
 		local, watched := s.waiter(r.Key)
+		if local.wait != quorum.WaitNone && !s.yieldOf(r.Key).forgotten() {
+			local.wait = quorum.WaitWatch // without an entry it gets no turn, and must notice a free lock itself
+		}
 		timer.Reset(time.Until(polled.Add(w.interval(local, watched, shortest))))
 		select {
 		case <-ctx.Done():

@@ -1,20 +1,22 @@
 package kvstore
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// yieldSlice is how often a waiter that yields reads the lock, which may have become its to take.
-const yieldSlice = 250 * time.Millisecond
+// yieldPatience is how long a call waits for the end of a yield. After that it returns its rejection without
+// writing its entry, because a timeout would look like an outage, and a waiter cannot take its turn during a call.
+const yieldPatience = 100 * time.Millisecond
 
-// errYield ends the turn of waiters that yield. They pause without one, so that other calls can use it.
+// errYield ends the turn of calls that yield. They pause without one, so that other calls can use it.
 var errYield = errors.New("yielding to concurrent writes to the lock")
 
 // yield is a pause of this client's writes to one lock's queue. It outlasts the call that lost, because
@@ -37,13 +39,30 @@ func (b *batch) onlyWaits(snap *snapshot, l *lock) bool {
 func isWaiter(j *job) bool { return j.call.request.Wait != quorum.WaitNone }
 
 // dismissWaiters makes the batch's waiters yield. Its other calls continue without them.
-func (b *batch) dismissWaiters() {
+func (b *batch) dismissWaiters(stored *lock) {
+	until := b.yieldOf(b.key).until
 	for _, j := range b.jobs {
-		if isWaiter(j) {
-			j.call.err = errYield
+		if c := j.call; isWaiter(j) {
+			c.err, c.resume = errYield, until
+			c.queued = slices.ContainsFunc(stored.state.Queue, func(e model.Entry) bool {
+				return e.Owner.ID == core.ID(c.request.Owner.ID) && e.Ticket == c.request.Ticket
+			})
 		}
 	}
 	b.jobs = slices.DeleteFunc(b.jobs, isWaiter)
+}
+
+// dismissReleases makes the batch's releases, which end no vote, pause for up to limit. In their turn, that
+// would keep the client's next acquisition from even reading the lock.
+func (b *batch) dismissReleases(limit time.Duration) {
+	b.jobs = slices.DeleteFunc(b.jobs, func(j *job) bool {
+		if j.call.verb != request.Release {
+			return false
+		}
+		j.call.err, j.call.lost = errYield, b.lost
+		j.call.resume = time.Now().Add(randomBelow(partOfTimeLeft(j.ctx, 2, limit)))
+		return true
+	})
 }
 
 // startYield follows a write of waiters that took the given time, and lost a conflict or timed out.
@@ -72,14 +91,4 @@ func (s *Store) yieldOf(key string) yield {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.yields[key]
-}
-
-// awaitYield waits for a part of the key's yield.
-func (s *Store) awaitYield(ctx context.Context, key string) error {
-	y := s.yieldOf(key)
-	err := sleep(ctx, min(time.Until(y.until), yieldSlice))
-	if errors.Is(err, context.DeadlineExceeded) {
-		return explainConflicts(y.lost, err)
-	}
-	return err
 }
