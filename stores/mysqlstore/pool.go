@@ -42,6 +42,7 @@ type pool struct {
 	closing sync.Mutex // orders additions to running before the wait for it
 	running sync.WaitGroup
 
+	uses      lastUses
 	responses atomic.Uint64             // counts the requests that succeeded
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
 	blocked   atomic.Pointer[time.Time] // when a statement last failed to get a lock, or was seen waiting for one
@@ -133,7 +134,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 // run calls f on a connection. After most errors it closes the connection, which may be in a
 // transaction, have the store's settings or lead to a demoted primary.
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
-	conn, err := s.db.Conn(ctx)
+	conn, err := s.connect(ctx)
 	if err != nil {
 		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
@@ -148,6 +149,7 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 		switch n := number(err); {
 		case err == nil:
 			s.responses.Add(1)
+			s.uses.note(raw)
 			return nil
 		case n == errLockWait:
 			s.blocked.Store(new(time.Now()))
