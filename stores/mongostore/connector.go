@@ -16,6 +16,10 @@ import (
 // primary whose term is below one that it has seen, so it would never use a rebuilt replica set.
 var outageLimit = 20 * time.Second
 
+// maxIdle is how long a connection may be idle and still be used, unless the DSN sets maxIdleTimeMS or minPoolSize.
+// Gateways drop idle connections, the MongoDB driver never tests one, and a write cannot be repeated.
+var maxIdle = 10 * time.Second
+
 // connector owns the client of a DSN. It creates the client in the background on first use, because
 // that resolves an SRV name, which can fail and cannot be canceled.
 type connector struct {
@@ -87,6 +91,9 @@ func (c *connector) connect(a *attempt) {
 	uri := c.uri
 	uri.User = a.user
 	settings := options.Client().ApplyURI(uri.String())
+	if settings.MaxConnIdleTime == nil && (settings.MinPoolSize == nil || *settings.MinPoolSize == 0) {
+		settings.SetMaxConnIdleTime(maxIdle)
+	}
 	if c.dialer != nil {
 		settings.Dialer, settings.TLSConfig = c.dialer, nil
 	}

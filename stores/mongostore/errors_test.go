@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -61,6 +62,45 @@ func testConnectionFailures(t *testing.T, server *testserver.MongoDB) {
 	wantCause(t, server.DSN()+"?replicaSet=other", `no host is a member of the replica set "other"`)
 	wantCause(t, server.DSN()+"?tls=true", "agree on TLS")
 	wantCause(t, "mongodb://"+testserver.RefusingAddr(t)+"/locks", "connection refused")
+}
+
+func TestFullServerNamesItsLimit(t *testing.T) {
+	testserver.Integration(t)
+	t.Parallel()
+	const limit = 20
+	server := testserver.NewMongoDB(t, "--maxConns", fmt.Sprint(limit))
+	dsn := server.DSN() + "?directConnection=true"
+	db := connect(t, dsn)
+	d := mongostore.NewDriver(db.Collection("full"))
+	mustPut(t, d, "test.a", "1", "")
+	for range limit {
+		conn, err := net.Dial("tcp", server.Addr())
+		check(t, err)
+		defer conn.Close()
+	}
+	acceptance.Await(t, "a further connection of a running client to be refused", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		errs := make([]error, 8)
+		var calls sync.WaitGroup
+		for i := range errs {
+			calls.Go(func() { _, _, errs[i] = d.Get(ctx, "test.a") }) // exits with ctx
+		}
+		calls.Wait()
+		return strings.Contains(fmt.Sprint(errs), "maxIncomingConnections")
+	})
+	wantCause(t, dsn, "maxIncomingConnections") // for a new client
+}
+
+func testStaleConnection(t *testing.T, server *testserver.MongoDB) {
+	proxy := testserver.NewProxy(t, server.Addr())
+	l := initialized(t, open(t, "mongodb://"+proxy.Addr+"/locks?collection=stale&directConnection=true"), quorum.CallLimit(10*time.Second))
+	work := func(context.Context, *quorum.Lease) error { return nil }
+	check(t, l.Do(t.Context(), "job", work))
+	<-time.After(time.Second) // for the cleanup's first requests
+	proxy.DropExisting()
+	<-time.After(mongostore.MaxIdle)
+	check(t, l.Do(t.Context(), "job", work, quorum.Wait(0)))
 }
 
 func testDistantServer(t *testing.T, server *testserver.MongoDB) {

@@ -12,7 +12,10 @@ import (
 // OutageLimit is how long the client of a DSN may find no primary before it is replaced.
 const OutageLimit = 3 * time.Second
 
-func init() { outageLimit = OutageLimit }
+// MaxIdle is how long the client of a DSN keeps an idle connection.
+const MaxIdle = 3 * time.Second
+
+func init() { outageLimit, maxIdle = OutageLimit, MaxIdle }
 
 // Driver is the driver of a store.
 type Driver interface {

@@ -46,6 +46,7 @@ func TestOneMember(t *testing.T) {
 		{"abandoned operations end on the server", testAbandonedOperations},
 		{"a collection without unique keys grants nothing", testKeysAreNotUnique},
 		{"connection failures name their cause", testConnectionFailures},
+		{"a connection that was dropped while idle costs no call", testStaleConnection},
 		{"a distant server's timeout names CallLimit", testDistantServer},
 		{"two members on one replica set", testSameServer},
 		{"SRV", testSRV},
