@@ -148,8 +148,18 @@ func (b *backend) initialize(ctx context.Context, stores []string) error {
 	err := b.forStores(ctx, "init", stores, b.recovery.PrepareInit(ctx))
 	if err == nil {
 		_ = b.values.Restore(ctx) // locks do not depend on it, and the next client resumes it
+		b.reportAdvice()
 	}
 	return err
+}
+
+// reportAdvice reports the stores' warnings, which are easiest to act on before the first lock.
+func (b *backend) reportAdvice() {
+	if b.locker.reports.Observed() {
+		for i, m := range b.set.members {
+			b.locker.reports.advise(m, &b.health[i])
+		}
+	}
 }
 
 // Used returns the stores that indicate that the set is not new, in which case [Locker.ForceInit]
