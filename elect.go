@@ -76,7 +76,7 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 		Lead: func(ctx context.Context, lease *Lease) (bool, error) {
 			lease.Heartbeat()
 			err := runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
-			return errors.Is(lease.Err(), ErrLost), err // fn's error may refer to another lock
+			return errors.Is(lease.owned().Err(), ErrLost), err // fn's error may refer to another lock
 		},
 		Decline: func(ctx context.Context, lease *Lease) { releaseUnused(ctx, lease) },
 		Hold:    l.holdPreference,

@@ -104,7 +104,7 @@ func (g *Group) add(leases ...*Lease) {
 			lease.values = context.WithValue(lease.values, leaseKey{}, g.leases[n-1])
 			lease.d.Unlock()
 		}
-		lease.notifyEnd(g.cancel)
+		lease.adopt(g.cancel)
 		g.leases = append(g.leases, lease)
 	}
 }
@@ -116,12 +116,17 @@ func (g *Group) complete() *Group {
 	return g
 }
 
-// Leases returns the leases, in the order of their keys.
+// Leases returns the leases, in the order of their keys. The result of [Lease.Promote] takes the
+// place of the reader.
 func (g *Group) Leases() []*Lease {
 	if g.isZero() {
 		return nil
 	}
-	return slices.Clone(g.leases)
+	leases := make([]*Lease, len(g.leases))
+	for i, lease := range g.leases {
+		leases[i] = lease.latest()
+	}
+	return leases
 }
 
 func (g *Group) isZero() bool { return g == nil || len(g.leases) == 0 }
@@ -147,7 +152,7 @@ func (g *Group) Err() error {
 		if clock.Instant(lease.validUntil.Load()) > now {
 			continue // avoids the clock read in Lease.Err
 		}
-		if err := lease.Err(); err != nil {
+		if err := lease.owned().Err(); err != nil {
 			return err
 		}
 	}
@@ -158,7 +163,7 @@ func (g *Group) Err() error {
 func (g *Group) Heartbeat() {
 	if !g.isZero() {
 		for _, lease := range g.leases {
-			lease.Heartbeat()
+			lease.latest().Heartbeat()
 		}
 	}
 }
@@ -168,9 +173,9 @@ func (g *Group) Remaining() time.Duration {
 	if g.isZero() {
 		return 0
 	}
-	left := g.leases[0].Remaining()
+	left := g.leases[0].latest().Remaining()
 	for _, lease := range g.leases[1:] {
-		left = min(left, lease.Remaining())
+		left = min(left, lease.latest().Remaining())
 	}
 	return left
 }

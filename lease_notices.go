@@ -263,6 +263,7 @@ func (l *Lease) transferTo(now clock.Instant, serial uint32, rest []core.Notice)
 		l.backend().waiters.Replace((*leaseWaiter)(l), (*leaseWaiter)(successor))
 	}
 	l.locker.leases.Replace(l, successor)
+	l.passOwnerTo(successor)
 	successor.emit(Event{Kind: EventPromoted, Left: l.machine.Quorum().Until().Sub(now)})
 	promotion.response <- nil
 	return successor.applyNotices(now, rest)

@@ -60,7 +60,7 @@ func HTTP(locks *quorum.Locker, key func(*http.Request) (string, error), next ht
 		}
 		var locked *lockedWriter
 		err = locks.Do(r.Context(), name, func(ctx context.Context, lease *quorum.Lease) error {
-			locked = &lockedWriter{ResponseWriter: w, lease: lease, header: w.Header().Clone(), reject: s.reject}
+			locked = &lockedWriter{ResponseWriter: w, ctx: ctx, lease: lease, header: w.Header().Clone(), reject: s.reject}
 			inner := r.WithContext(contextWithLease(ctx, lease))
 			defer removeUploads(inner, r)
 			next.ServeHTTP(locked, inner)
@@ -143,6 +143,7 @@ func (s httpSettings) reject(w http.ResponseWriter, err error) {
 // handler.
 type lockedWriter struct {
 	http.ResponseWriter
+	ctx      context.Context
 	lease    *quorum.Lease
 	header   http.Header // the response's header before the handler changed it
 	reject   func(http.ResponseWriter, error)
@@ -160,8 +161,8 @@ func (w *lockedWriter) check() error {
 	if w.hijacked || w.lost != nil {
 		return w.lost
 	}
-	err := w.lease.Err()
-	if !errors.Is(err, quorum.ErrLost) { // a release by the handler is not a loss
+	err := quorum.Held(w.ctx, w.lease.Key()) // follows a promotion
+	if !errors.Is(err, quorum.ErrLost) {     // a release by the handler is not a loss
 		return nil
 	}
 	if w.begun {

@@ -85,7 +85,7 @@ func CompleteTick(ctx context.Context, locks *quorum.Locker, key string, at, unt
 		interrupted := false
 		err := Tick(ctx, locks, key, at, until, func(ctx context.Context) error {
 			err := fn(ctx)
-			interrupted = err != nil && isLostToFault(Lease(ctx).Err())
+			interrupted = err != nil && isLostToFault(quorum.Held(ctx, key))
 			return err
 		})
 		if previous != nil && errors.Is(err, quorum.ErrNotRun) {

@@ -87,8 +87,8 @@ func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
 		option             quorum.Option
 		timeout, low, high time.Duration
 	}{
-		{"the context ends first", quorum.WaitForever(), time.Second, time.Second, time.Second},
-		{"the lease ends first", quorum.WaitForever(), time.Hour, 12 * time.Second, 13 * time.Second},
+		{"the deadline comes first", quorum.WaitForever(), time.Second, time.Second, time.Second},
+		{"there is no deadline", quorum.WaitForever(), 0, 12 * time.Second, 13 * time.Second},
 		{"the lease was already lost", quorum.MaxHold(time.Second), time.Hour, 12 * time.Second, 13 * time.Second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -99,8 +99,12 @@ func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
 					result <- l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }, tc.option)
 				}()
 				time.Sleep(2 * time.Second)
-				ctx, cancel := context.WithTimeout(t.Context(), tc.timeout)
-				defer cancel()
+				ctx := t.Context()
+				if tc.timeout > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, tc.timeout)
+					defer cancel()
+				}
 				start := time.Now()
 				err := l.Close(ctx)
 				within(t, "Close", time.Since(start), tc.low, tc.high)
@@ -119,6 +123,59 @@ func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestCloseWithADeadlineKeepsTheLockOfADrainingFunction(t *testing.T) {
+	const deadline = time.Minute
+	for name, run := range lockRunners {
+		for _, drain := range []time.Duration{45 * time.Second, time.Hour} {
+			t.Run(fmt.Sprint(name, "/", drain), func(t *testing.T) {
+				inBubble(t, 3, func(t *testing.T, b *bed) {
+					var lost atomic.Int32
+					l := b.locker(quorum.Heartbeat(5*time.Second), quorum.Observe(func(e quorum.Event) {
+						if why := (*quorum.LostError)(nil); e.Ended && errors.As(e.Err, &why) {
+							lost.Add(1)
+							if e.Kind != quorum.EventLost || why.Reason != quorum.LostClosed {
+								t.Errorf("event %v: %v, want only the loss by Close", e.Kind, e.Err)
+							}
+						}
+					}))
+					var all sync.WaitGroup
+					all.Go(func() {
+						_ = run(t.Context(), l, func(ctx context.Context, lease *quorum.Lease) error {
+							<-ctx.Done()
+							for end := time.Now().Add(drain); time.Now().Before(end); time.Sleep(time.Second) {
+								lease.Heartbeat()
+							}
+							return ctx.Err()
+						})
+					})
+					b.settle()
+					start := time.Now()
+					all.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), deadline)
+						defer cancel()
+						if err := l.Close(ctx); (err == nil) != (drain < deadline) {
+							t.Errorf("Close = %v", err)
+						}
+					})
+					all.Go(func() {
+						time.Sleep(time.Second)
+						_ = l.Close(t.Context()) // a call without a deadline does not stop the renewals
+					})
+					must(t, b.locker(), "k")
+					if drain < deadline {
+						within(t, "the handover", time.Since(start), drain, drain+time.Second)
+					} else {
+						within(t, "the expiry", time.Since(start), deadline, deadline+16*time.Second)
+					}
+					if all.Wait(); lost.Load() != 1 {
+						t.Errorf("%d events ended the lease, want 1", lost.Load())
+					}
+				})
+			})
+		}
 	}
 }
 
@@ -182,11 +239,22 @@ func (c deadlineHook) Deadline() (time.Time, bool) {
 	return c.Context.Deadline()
 }
 
-// Do reads the deadline between acquiring the lock and calling the function.
+// doneHook is like deadlineHook for the method Done.
+type doneHook struct {
+	context.Context
+	hook func()
+}
+
+func (c doneHook) Done() <-chan struct{} {
+	c.hook()
+	return c.Context.Done()
+}
+
+// Do derives the function's context between acquiring the lock and calling the function.
 func TestDoDoesNotCallItsFunctionAfterCloseReleasedTheLock(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		l := b.locker()
-		ctx := deadlineHook{t.Context(), func() {
+		ctx := doneHook{t.Context(), func() {
 			if b.storesHolding("k") >= 2 {
 				_ = l.Close(t.Context())
 			}
@@ -324,7 +392,13 @@ func TestCloseDoesNotReportAnOutageIfAFunctionOutlastsItsLease(t *testing.T) {
 		all.Go(func() { _ = l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }) })
 		synctest.Wait()
 		finish := sync.OnceFunc(func() { close(stuck); all.Wait() })
-		if err := l.Close(deadlineHook{t.Context(), finish}); err == nil || errors.Is(err, quorum.ErrNoQuorum) {
+		start := time.Now()
+		afterExpiry := func() {
+			if time.Since(start) > 0 {
+				finish()
+			}
+		}
+		if err := l.Close(deadlineHook{t.Context(), afterExpiry}); err == nil || errors.Is(err, quorum.ErrNoQuorum) {
 			t.Errorf("Close = %v, want an error that names the function", err)
 		}
 		finish()

@@ -11,7 +11,7 @@ var bugs = []bug{
 	},
 	{
 		name: "close-stops-following-a-change-early",
-		edits: []edit{{"quorum.go", "leases := l.leases.Close()",
+		edits: []edit{{"close.go", "leases := l.leases.Close()",
 			"if BUG { if change := l.stopFollowing(); change != nil { change.Finish(ctx) } }; leases := l.leases.Close()"}},
 		symptom: ".",
 		needs:   []feature{changeSets, workOnce, useClose},
@@ -56,7 +56,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "close-releases-under-a-running-function",
-		edits:   []edit{{"quorum.go", "if owner.inUse {\n\t\t\towner.skipped", "if owner.inUse && !BUG {\n\t\t\towner.skipped"}},
+		edits:   []edit{{"close.go", "if owner.inUse {\n\t\t\towner.skipped", "if owner.inUse && !BUG {\n\t\t\towner.skipped"}},
 		symptom: "^safety/overlap with a running function",
 		needs:   []feature{useClose},
 		seeds:   []uint64{138, 256, 259, 344, 366},

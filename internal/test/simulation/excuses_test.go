@@ -31,8 +31,8 @@ var (
 		"By default, Acquire and Do keep retrying until the context is done")
 	excuseClosed = permit("closed", "docs/operations/troubleshooting.md",
 		"LostClosed means that the Locker was closed while the lock was held.")
-	excuseStillRunning = permit("function outlasts Close", "quorum.go",
-		"If the function is still running then, or when ctx is done, the error names the lock, which is left to expire.")
+	excuseStillRunning = permit("function outlasts Close", "close.go",
+		"If the function is still running when Close stops waiting, the error names the lock, which is left to expire.")
 	excuseJobError = permit("failed job", "once.go",
 		"If fn fails, Once returns its error, and the next call on any machine runs it again.")
 	excuseAgain = permit("Again", "once.go",

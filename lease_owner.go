@@ -1,0 +1,126 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+)
+
+// A lease has an owner if something other than its holder releases it: a function that runs under
+// it, as in Do, or a Group. An owner has one context, and keeps the lock through promotions.
+
+// runHolding calls fn while lease is held, and releases the lock when fn returns, panics or exits.
+// Until then, [Locker.Close] does not release it. fn's context is a child of ctx that is also
+// canceled when the lock is lost.
+func runHolding(ctx context.Context, lease *Lease, fn func(context.Context) error) (err error) {
+	inner, cancel := context.WithCancelCause(context.WithValue(ctx, leaseKey{}, lease))
+	lease.adopt(cancel)
+	defer func() {
+		cancel(nil)
+		lease.endUse()
+		// A panic is not recovered, so it keeps its original stack.
+		if released := lease.owned().Release(ctx); !includesLoss(err, released) {
+			err = errors.Join(err, released)
+		}
+	}()
+	if err = lease.beginUse(); err != nil {
+		return notRun(err)
+	}
+	if err = fn(checkedContext{inner, lease.owned()}); errors.Is(err, ErrNotRun) {
+		err = ranError{err} // fn did run; the error comes from a nested Do
+	}
+	return err
+}
+
+// includesLoss reports whether err already contains the lease loss that made the release fail, as it does
+// when a function returns its context's cause.
+func includesLoss(err, released error) bool {
+	var lost, same *LostError
+	return errors.As(err, &lost) && errors.As(released, &same) && lost == same
+}
+
+// beginUse keeps Close from releasing the lease until endUse. It fails if the lease has ended,
+// because Close may then have released it already.
+func (l *Lease) beginUse() error {
+	_ = l.Err() // ends a lease that expired during a process pause
+	l.d.Lock()
+	defer l.d.Unlock()
+	if l.cause == nil {
+		l.inUse = true
+		return nil
+	}
+	if l.locker.isClosed() {
+		return l.backend().opError("acquire", l.Key(), ErrClosed, l.cause)
+	}
+	return l.opError("acquire", l.cause)
+}
+
+// endUse reverts beginUse.
+func (l *Lease) endUse() {
+	l.d.Lock()
+	latest := l.latest()
+	l.inUse, latest.inUse = false, false
+	skipped := latest.skipped
+	l.d.Unlock()
+	if skipped { // Close may have kept the machine running, which must learn why the lease has ended
+		l.d.Do(l.machine.BeginClose)
+	}
+}
+
+// adopt gives the lease an owner, whose context cancel ends when the lock is lost or released.
+func (l *Lease) adopt(cancel context.CancelCauseFunc) {
+	l.d.Lock()
+	l.ctx = l.ctx.withOwner(cancel)
+	cause := l.cause
+	l.d.Unlock()
+	if cause != nil {
+		cancel(cause)
+	}
+}
+
+// withOwner returns a copy of c, which may be nil, for another owner.
+func (c *leaseContext) withOwner(cancel context.CancelCauseFunc) *leaseContext {
+	if c == nil {
+		return &leaseContext{owner: cancel}
+	}
+	return &leaseContext{c.checkedContext, c.cancel, cancel}
+}
+
+// passOwnerTo gives the owner of l, if any, to the result of its promotion. The caller holds the
+// driver's lock. The successor must be complete, because latest reveals it without that lock.
+func (l *Lease) passOwnerTo(successor *Lease) {
+	if l.ctx == nil || l.ctx.owner == nil {
+		return
+	}
+	successor.ctx, l.ctx = successor.ctx.withOwner(l.ctx.owner), l.ctx.withOwner(nil)
+	successor.updateValidity()
+	l.successor.Store(successor)
+}
+
+// latest returns the lease that the owner of l holds now: l, or the result of its last promotion.
+func (l *Lease) latest() *Lease {
+	for next := l.successor.Load(); next != nil; next = l.successor.Load() {
+		l = next
+	}
+	return l
+}
+
+// ownedLease is a lease as its owner sees it, for whom a promotion does not end it.
+type ownedLease Lease
+
+func (l *Lease) owned() *ownedLease { return (*ownedLease)(l) }
+
+func (o *ownedLease) Err() error { return o.onLatest((*Lease).Err) }
+
+func (o *ownedLease) Release(ctx context.Context) error {
+	return o.onLatest(func(l *Lease) error { return l.Release(ctx) })
+}
+
+// onLatest calls op with the latest lease, and again if a concurrent promotion has replaced that.
+func (o *ownedLease) onLatest(op func(*Lease) error) error {
+	for {
+		l := (*Lease)(o).latest()
+		if err := op(l); l.successor.Load() == nil {
+			return err
+		}
+	}
+}
