@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
@@ -25,7 +24,8 @@ func OnNewLeader(fn func(label string)) Option {
 // waiting, a non-preferred leader's context is canceled within about a second. Once its fn
 // returns, the preferred candidate takes over and the former leader campaigns again.
 //
-// A waiting preferred candidate holds the lock KEY#preferred.
+// A waiting preferred candidate holds the lock KEY#preferred. If it crashes meanwhile, other
+// candidates may yield to it for up to a TTL.
 func Preferred(yes bool) Option {
 	return Option{"Preferred", true, func(s *settings) {
 		s.preference = election.Yields
@@ -59,44 +59,80 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	if err != nil {
 		return b.opError("acquire", key, err)
 	}
-	options = append(slices.Clone(options), exclusive())
+	e := &candidacy{locker: l, key: key, options: options}
+	defer e.decline(ctx, nil) // OnNewLeader may have panicked
+	reading := withReadLimit(ctx, b.readLimit(&s, 0))
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
-		Acquire: func(ctx context.Context, onHolder func(string)) (*Lease, error) {
-			options := options
-			if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
-				options = append(slices.Clone(options), Option{"Elect", true, func(s *settings) { s.onHolder = onHolder }})
-			}
-			lease, err := l.Acquire(ctx, key, options...)
-			if err == nil {
-				lease.expectHeartbeat(0) // only fn can send heartbeats
-			}
-			return lease, err
-		},
-		Lead: func(ctx context.Context, lease *Lease) (bool, error) {
-			lease.Heartbeat()
-			err := runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
-			return errors.Is(lease.owned().Err(), ErrLost), err // fn's error may refer to another lock
-		},
-		Decline: func(ctx context.Context, lease *Lease) { releaseUnused(ctx, lease) },
+		Acquire: e.campaign,
+		Lead:    func(ctx context.Context, lease *Lease) (bool, error) { return e.lead(ctx, lease, fn) },
+		Decline: e.decline,
 		Hold:    l.holdPreference,
-		IsHeld:  func(ctx context.Context, key string) bool { _, err := l.Leader(ctx, key); return err == nil },
-		Watch:   func(ctx context.Context, key string, changed func(string)) { _ = l.watchHolder(ctx, key, changed) },
+		IsHeld:  func(_ context.Context, key string) bool { _, err := l.Leader(reading, key); return err == nil },
+		Watch:   func(ctx context.Context, key string, changed func(string)) { _ = l.watchHolder(ctx, key, &s, changed) },
 	}
 	return c.Run(ctx)
+}
+
+// candidacy is one call of Elect. Each campaign is a call, which ends when the term begins.
+type candidacy struct {
+	locker  *Locker
+	key     string
+	options []Option
+	call    *call  // the latest campaign
+	won     *Lease // its lease, until the term begins
+}
+
+// campaign waits for the lock. It applies the options again, because Configure may have changed the defaults.
+func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease, error) {
+	b := e.locker.backend()
+	s, err := e.locker.with(e.options)
+	if err != nil {
+		return nil, b.opError(s.op, e.key, err)
+	}
+	s.mode = ModeExclusive
+	if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
+		s.onHolder = onHolder
+	}
+	e.call = e.locker.newCall(ctx, e.key, &s)
+	err = e.call.run(ctx, func() (err error) {
+		e.won, err = e.call.await(ctx, e.key)
+		return err
+	})
+	return e.won, err
+}
+
+// lead runs one term, and reports whether its lock was lost.
+func (e *candidacy) lead(ctx context.Context, lease *Lease, fn func(context.Context, *Lease) error) (lost bool, err error) {
+	e.won = nil
+	e.call.refresh(ctx, lease)
+	e.call.deliver(lease)
+	err = runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
+	return errors.Is(lease.owned().Err(), ErrLost), err // fn's error may refer to another lock
+}
+
+// decline releases the lock that the latest campaign has won, unless its term has begun.
+func (e *candidacy) decline(ctx context.Context, _ *Lease) {
+	if e.won != nil {
+		e.call.discard(ctx, e.won)
+		e.won = nil
+	}
 }
 
 // holdPreference holds the lock that announces a preferred candidate until ctx is done or the
 // Locker is closed. It acquires the lock again after any failure or loss. No work is done under
 // the lock, so the Locker's defaults that limit waiting and holding do not apply.
 func (l *Locker) holdPreference(ctx context.Context, key string) {
-	unlimited := Option{"Elect", true, func(s *settings) {
-		s.wait, s.failOnOutage = -1, false
-		s.heartbeat = 0
-		s.clearHoldLimits()
-	}}
 	for {
-		_ = l.Do(ctx, key, func(ctx context.Context, _ *Lease) error { <-ctx.Done(); return nil }, unlimited, exclusive())
+		s := *l.callDefaults()
+		s.wait, s.failOnOutage, s.mode = -1, false, ModeExclusive
+		if lease, err := l.internalCall(ctx, &s).await(ctx, key); err == nil {
+			select {
+			case <-ctx.Done():
+			case <-lease.Context().Done():
+			}
+			_ = lease.Release(ctx) // the Locker retries a release that fails
+		}
 		if l.isClosed() || !delay.Sleep(ctx, watchInterval) {
 			return
 		}
@@ -133,16 +169,19 @@ func (l *Locker) WatchLeader(ctx context.Context, key string, fn func(leader str
 	if err != nil {
 		return b.opError("watch", key, err)
 	}
-	return l.watchHolder(ctx, key, func(label string) { fn(display.LabelText(label)) })
+	return l.watchHolder(ctx, key, l.callDefaults(), func(label string) { fn(display.LabelText(label)) })
 }
 
-// watchHolder is WatchLeader with the whole label.
-func (l *Locker) watchHolder(ctx context.Context, key string, changed func(label string)) error {
+// watchHolder is WatchLeader with the whole label, for a call with the settings s.
+func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, changed func(label string)) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
-	last, known := "", false
+	last, known, timeouts := "", false, 0
 	for !l.isClosed() {
-		label, err := l.leaderLabel(ctx, key)
+		label, err := l.leaderLabel(withReadLimit(ctx, l.backend().readLimit(s, timeouts)), key)
+		if timeouts++; !isTimeout(err) {
+			timeouts = 0
+		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,7 +21,7 @@ type Group struct {
 
 // AcquireAll acquires the locks on all keys, or on none. Duplicate keys are ignored. Acquired
 // leases are renewed while it waits for the rest. ctx bounds the total wait and [Wait] the wait
-// for each key; with Wait(0) it does not wait.
+// for each key; with Wait(0) it does not wait. Limits such as [MaxHold] start when it has all keys.
 //
 // Free keys are acquired concurrently, so a thousand keys take a few round trips. While waiting
 // for a contended key, AcquireAll holds only keys that sort before it in byte order and releases
@@ -45,47 +46,51 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Optio
 			return nil, b.opError("acquire all", key, err)
 		}
 	}
-	g := newGroup(ctx)
-	wait, stop := context.WithCancel(ctx)
-	defer stop()
-	defer context.AfterFunc(g.ctx, stop)() // ends immediately
-	err := l.acquireInOrder(wait, g, sorted, options)
-	if lost := g.Err(); lost != nil && len(g.leases) > 0 {
-		err = lost
-	}
-	if err != nil {
-		releaseUnused(ctx, g.leases...)
-		return nil, err
-	}
-	return g.complete(), nil
-}
-
-// acquireInOrder acquires the locks on sorted keys and adds them to g in order.
-func (l *Locker) acquireInOrder(ctx context.Context, g *Group, keys []string, options []Option) error {
 	s, err := l.with(options)
 	if err != nil {
-		return l.backend().opError(s.op, keys[0], err)
+		return nil, b.opError(s.op, sorted[0], err)
 	}
-	try := s
-	try.wait, try.trial = 0, true
-	try.leaseConfig = l.backend().newLeaseConfig(&try)
-	acquireWith := func(s *settings) func(context.Context, string) (*Lease, error) {
-		return func(ctx context.Context, key string) (*Lease, error) {
-			lease, err := l.checkAndAcquire(ctx, key, s, nil)
-			if err == nil {
-				lease.expectHeartbeat(0) // until the caller has all leases
+	c, g := l.newCall(ctx, "", &s), newGroup(ctx)
+	c.wait = -1 // each key has its own Wait
+	if err := c.run(ctx, func() error { return g.acquire(ctx, c, sorted) }); err != nil {
+		return nil, err
+	}
+	return g.deliver(c), nil
+}
+
+// acquire acquires the locks on sorted keys and adds them to g in order. It fails as soon as one of
+// them is lost, and releases them after any failure.
+func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	defer context.AfterFunc(g.ctx, stop)() // ends immediately
+	wait, try := c.step(), c.step()
+	try.wait = 0
+	try.leaseConfig = c.locker.backend().newLeaseConfig(try)
+	err := multilock.Acquirer[Lease]{
+		Wait: func(ctx context.Context, key string) (*Lease, error) {
+			if n := len(g.leases); n > 0 { // the events and the error of the wait name the earlier keys
+				ctx = context.WithValue(ctx, leaseKey{}, g.leases[n-1])
 			}
-			return lease, err
+			return c.acquire(ctx, key, wait)
+		},
+		Try:     func(ctx context.Context, key string) (*Lease, error) { return c.acquire(ctx, key, try) },
+		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
+		Add:     g.add, NoWait: wait.wait == 0,
+	}.Acquire(waiting, keys)
+	if err == nil {
+		c.refresh(waiting, g.leases...)
+	}
+	if lost := (*LostError)(nil); errors.As(g.Err(), &lost) {
+		err = lost
+		if lost.Reason == LostClosed {
+			err = c.locker.backend().opError(wait.op, lost.Key, ErrClosed, lost)
 		}
 	}
-	wait := func(ctx context.Context, key string) (*Lease, error) {
-		if n := len(g.leases); n > 0 { // the events and the error of the wait name the earlier keys
-			ctx = context.WithValue(ctx, leaseKey{}, g.leases[n-1])
-		}
-		return acquireWith(&s)(ctx, key)
+	if err != nil {
+		c.discard(ctx, g.leases...)
 	}
-	a := multilock.Acquirer[Lease]{Wait: wait, Try: acquireWith(&try), Release: releaseUnused, Add: g.add, NoWait: s.wait == 0}
-	return a.Acquire(ctx, keys)
+	return err
 }
 
 // newGroup returns a group without leases. Its context has the values of ctx.
@@ -109,9 +114,9 @@ func (g *Group) add(leases ...*Lease) {
 	}
 }
 
-// complete makes the group ready for the caller. Heartbeats are due from now on.
-func (g *Group) complete() *Group {
-	g.Heartbeat()
+// deliver gives the provisional leases of the group to the caller of c.
+func (g *Group) deliver(c *call) *Group {
+	c.deliver(g.leases...)
 	g.ctx = checkedContext{context.WithValue(g.ctx, leaseKey{}, g.leases[len(g.leases)-1]), g}
 	return g
 }

@@ -170,14 +170,15 @@ func (b *backend) inspect(ctx context.Context, key string, failed []error, enoug
 	}
 	servers := make([]string, len(leaves))
 	request := b.request(key)
+	request.Limit = b.readLimitOf(ctx)
 	request.Estimate = ctx.Value(estimateKey{}) != nil
 	query := func(ctx context.Context, m Store) (State, error) { return inspectStore(ctx, m, request) }
 	var replies []fanout.Reply[State]
 	if enough == nil {
-		replies = fanOut(ctx, b.queryLimit(), stores, query)
+		replies = fanOut(ctx, request.Limit, stores, query)
 	} else {
 		rest := &b.locker.stragglers
-		replies = fanout.Enough(ctx, rest, b.queryLimit(), recoveryStores(stores), func(ctx context.Context, m recovery.Store) (State, error) {
+		replies = fanout.Enough(ctx, rest, request.Limit, recoveryStores(stores), func(ctx context.Context, m recovery.Store) (State, error) {
 			return query(ctx, m.(storeAdapter).Store)
 		}, enough)
 	}

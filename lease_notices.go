@@ -3,7 +3,6 @@ package quorum
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
@@ -279,37 +278,9 @@ func (l *Lease) afterUnlock(f func()) {
 	l.deferred = f
 }
 
-// provisionalLease is the state of a lease that was acquired for a caller who is still waiting. Its
-// loss is not a lost lock. The driver's lock guards the fields.
-type provisionalLease struct {
-	took      time.Duration // of the acquisition
-	announced bool
-}
-
-// withholds reports whether observers must not see e. They do see failures to acquire and release.
-func (p *provisionalLease) withholds(e Event) bool {
-	if p == nil || p.announced {
-		return false
-	}
-	if e.Kind == EventAcquired {
-		p.took = e.Took
-	}
-	return e.Kind != EventFailed && e.Kind != EventWaiting && e.Kind != EventReleaseFail
-}
-
-// announce emits EventAcquired for a provisional lease that is still held, and enables its other events.
-func (l *Lease) announce() {
-	l.d.Do(func(now clock.Instant) {
-		if p, q := l.settings.provisional, l.machine.Quorum(); l.machine.Stage() == core.StageHeld {
-			p.announced = true
-			l.emit(Event{Kind: EventAcquired, Took: p.took, Left: q.Until().Sub(now), Previous: Previous(q.Previous())})
-		}
-	})
-}
-
 // emit delivers an event once the driver is unlocked. It is a no-op without an observer.
 func (l *Lease) emit(e Event) {
-	if !l.locker.reports.Observed() || l.settings.provisional.withholds(e) {
+	if !l.locker.reports.Observed() {
 		return
 	}
 	e.Key = l.Key()
@@ -335,6 +306,17 @@ func (l *Lease) emit(e Event) {
 	if e.Kind == EventWaiting || e.Kind == EventFailed {
 		e.Holding = heldKeys(l.values)
 	}
+	if l.hidden {
+		var visible bool
+		if e, visible = l.settings.call.filter(e); !visible {
+			return
+		}
+	}
+	l.deliverEvent(e)
+}
+
+// deliverEvent is separate from emit, so that an event escapes to the heap only if it has an observer.
+func (l *Lease) deliverEvent(e Event) {
 	l.locker.reports.Queued(1)
 	l.afterUnlock(func() {
 		l.locker.reports.emit(e)

@@ -7,9 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/driver"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
@@ -93,8 +91,9 @@ func (l *Locker) backend() *backend {
 // whitespace is probably unintended: it is reported as [EventAdvice], and the CLI rejects it.
 //
 // The error matches [ErrHeld] if another owner holds the lock and [ErrNoQuorum] if too few stores
-// responded. It also matches ctx's error if ctx ended the wait, or [context.DeadlineExceeded] if
-// Wait did. If ctx is already done, no store is contacted and only its error is returned.
+// responded. It also matches ctx's error and cause if ctx ended the wait, or
+// [context.DeadlineExceeded] if Wait did. A cause that is itself an error of this package appears only
+// in the message. If ctx is already done, no store is contacted and only its error is returned.
 // [ErrMismatch], [ErrExpired], [ErrClosed] and [ErrInvalidKey] are returned immediately. A failed
 // acquisition is rolled back.
 //
@@ -144,15 +143,6 @@ func (l *Locker) Do(ctx context.Context, key string, fn func(context.Context, *L
 		return notRun(err)
 	}
 	return runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
-}
-
-// releaseUnused releases, in reverse order, leases under which no work was done, so [MinHold] does
-// not apply. The Locker retries failed releases, and the caller reports its own error.
-func releaseUnused(ctx context.Context, leases ...*Lease) {
-	for _, lease := range leases {
-		lease.d.Do(func(clock.Instant) { lease.machine.SkipMinHold() })
-	}
-	_ = releaseAll(ctx, leases)
 }
 
 // releaseAll releases leases concurrently, starting with the last, and joins the errors.
@@ -221,15 +211,3 @@ func (l *Locker) with(options []Option) (settings, error) {
 
 // label returns the label of a lease with the given [Label] text.
 func (l *Locker) label(text string) string { return display.Label(text, l.processLabel) }
-
-// sleep waits for d. It returns early with ctx's error, or with [ErrClosed] if the Locker is closed.
-func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	case <-l.leases.Closing:
-		return ErrClosed
-	}
-	return ctx.Err()
-}
-

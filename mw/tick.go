@@ -7,19 +7,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/ticks"
 )
 
 // outageLimit is how long a tick waits for unavailable stores. It allows for the quarantine after
 // data loss, which lasts for MaxTTL, one minute by default.
 const outageLimit = 5 * time.Minute
-
-const (
-	// The pause between attempts grows with the outage, within these bounds.
-	minPause, maxPause = 100 * time.Millisecond, 10 * time.Second
-	// An attempt fails quickly during an outage. One that lasted longer than recovered was waiting
-	// for a holder, so its failure begins a new outage.
-	recovered = time.Minute
-)
 
 // Tick runs one tick of a shared schedule on a single machine, and on another if it fails there.
 // It calls fn at most once; see [CompleteTick]. The label of the holder names the tick.
@@ -29,9 +22,10 @@ const (
 // [quorum.Locker.Once].
 //
 // While the job runs elsewhere, Tick waits to take over. At until, typically the time of the next
-// tick, it returns an error matching [quorum.ErrNotRun] and [quorum.ErrHeld]. If the holder is
-// not running this tick, the tick was skipped, and the error does not match ErrHeld. Tick retries
-// for up to five minutes from the start of an outage, and then returns [quorum.ErrNoQuorum].
+// tick, it returns an error matching [quorum.ErrNotRun] and [quorum.ErrHeld]. It first reads the
+// holder and the job's history. If the holder is not running this tick, the tick was skipped, and
+// the error does not match ErrHeld. Tick retries for up to five minutes from the start of an outage,
+// and then returns [quorum.ErrNoQuorum].
 //
 // The context passed to fn is canceled with ctx or when the lock is lost. [Lease] returns its lease.
 // To let a running job finish after ctx is canceled, use the lease's context in fn.
@@ -40,37 +34,21 @@ func Tick(ctx context.Context, locks *quorum.Locker, key string, at, until time.
 		return fmt.Errorf("%w: %w: the job %q has no function", quorum.ErrNotRun, quorum.ErrInvalidOption, key)
 	}
 	run := func(ctx context.Context, lease *quorum.Lease) error { return fn(contextWithLease(ctx, lease)) }
-	var outageStart time.Time
-	for {
-		began := time.Now()
-		// Wait also extends how long Once tries to record a success.
-		wait := min(max(until.Sub(began), 0), outageLimit)
-		err := locks.Once(ctx, key, tickName(at), run, quorum.Wait(wait), quorum.FailOnOutage(), quorum.LabelTick(tickName(at)))
-		held := errors.Is(err, quorum.ErrHeld)
-		retryable := errors.Is(err, quorum.ErrNotRun) && (held || isOutage(err))
-		now := time.Now()
-		switch {
-		case !retryable || ctx.Err() != nil:
-			return err
-		case held && !now.Before(until):
-			return explainHeld(ctx, locks, key, at, until, err)
-		case held:
-			outageStart = time.Time{}
-		default:
-			if outageStart.IsZero() || now.Sub(began) > recovered {
-				outageStart = now
-			}
-			lasted := now.Sub(outageStart)
-			if lasted >= outageLimit || !now.Before(until) {
-				return err
-			}
-			select {
-			case <-time.After(min(max(lasted/2, minPause), maxPause, until.Sub(now))):
-			case <-ctx.Done():
-				return errors.Join(err, ctx.Err())
-			}
-		}
+	tick := tickName(at)
+	err := locks.Once(withOutageLimit(ctx, key), key, tick, run, quorum.Wait(time.Until(until)), quorum.LabelTick(tick))
+	heldToTheEnd := errors.Is(err, quorum.ErrNotRun) && errors.Is(err, quorum.ErrHeld) && !time.Now().Before(until)
+	if heldToTheEnd && ctx.Err() == nil {
+		return explainHeld(ctx, locks, key, at, until, err)
 	}
+	return err
+}
+
+// withOutageLimit leaves a nil context for Once to reject.
+func withOutageLimit(ctx context.Context, key string) context.Context {
+	if ctx == nil {
+		return nil
+	}
+	return ticks.WithOutageLimit(ctx, key, outageLimit)
 }
 
 // CompleteTick is like [Tick], but if fn fails after a fault has cost it the lock, this machine
@@ -106,11 +84,6 @@ func isLostToFault(err error) bool {
 		return false
 	}
 	return lost.Reason == quorum.LostExpired || lost.Reason == quorum.LostQuorum || lost.Reason == quorum.LostTakenOver
-}
-
-// isOutage reports whether unavailable or slow stores kept a job from starting.
-func isOutage(err error) bool {
-	return errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrLost) || errors.Is(err, quorum.ErrExpired)
 }
 
 func tickName(at time.Time) string { return at.UTC().Format(time.RFC3339Nano) }

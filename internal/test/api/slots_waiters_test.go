@@ -83,8 +83,8 @@ func TestSlotCountStaysVisibleWhileWaitersGiveUp(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(2900 * time.Millisecond)
-		if n := len(b.holders(b.queryOrder("pool#slots")[0], "pool#slots")); n > 2 {
-			t.Errorf("ten waiters hold %d count locks", n)
+		if n := len(b.holders(b.queryOrder("pool#slots")[0], "pool#slots")); n > 3 {
+			t.Errorf("ten waiters hold %d count locks, want one for each of two active calls, and one for the rest", n)
 		}
 		if _, err := anySlot(t, l, 2)(t.Context()); !errors.Is(err, quorum.ErrMismatch) {
 			t.Errorf("another count got %v, want ErrMismatch", err)

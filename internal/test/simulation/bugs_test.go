@@ -27,7 +27,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "slots-leaks-the-count-lock",
-		edits:   []edit{{"slots.go", "shared := call.leave()", "shared := call.leave(); if BUG { call.count, shared = nil, nil }"}},
+		edits:   []edit{{"slots.go", "c.discard(ctx, c.count, shared)", "if !BUG { c.discard(ctx, c.count, shared) }"}},
 		symptom: "^leak/lease",
 		needs:   []feature{workSlots},
 		seeds:   []uint64{13, 27, 29, 57, 87},

@@ -1,0 +1,40 @@
+package core
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
+
+// BeginProvisional is for a lease that has just been acquired, but whose holder is still waiting for
+// something else. It lifts MaxHold and MinHold, and renews the lease even if renewal is disabled.
+func (l *Lease) BeginProvisional() {
+	l.provisional, l.warned = true, false
+	l.maxHoldAt, l.minHoldAt = Never, -Never
+	l.renewAt = min(l.renewAt, l.nextRenewal(l.roundAt))
+}
+
+// EndProvisional starts the limits on holding. MinHold counts from the latest round, because the votes
+// must outlast it without another one.
+func (l *Lease) EndProvisional(now clock.Instant) {
+	l.expire(now)
+	l.provisional = false
+	if l.stage == StageHeld {
+		l.minHoldAt = l.roundAt.Add(l.cfg.MinHold)
+		if l.cfg.MaxHold > 0 {
+			l.maxHoldAt = now.Add(l.cfg.MaxHold)
+		}
+		if l.cfg.RenewEvery == 0 {
+			l.renewAt = Never
+		}
+	}
+	l.settle(now)
+}
+
+// renewEvery returns the interval between renewals, or 0 if there are none.
+func (l *Lease) renewEvery() time.Duration {
+	if l.provisional && l.cfg.RenewEvery == 0 {
+		return l.q.TTL() / 3
+	}
+	return l.cfg.RenewEvery
+}

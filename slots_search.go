@@ -1,0 +1,167 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+)
+
+// This file finds a slot. It asks for the slots in growing waves, so that a free slot costs few
+// requests and a full semaphore few round trips. A wave can win more slots than the call needs, and
+// releases the others.
+
+const (
+	singleProbes = 4 // probes before the first wave of several slots
+	firstWave    = 8 // the number of slots whose queues a waiter joins at once, at first
+)
+
+// candidates returns the indexes of the slots in random order, except those that the caller holds.
+func (c *slotCall) candidates(ctx context.Context) ([]int, error) {
+	all := rand.Perm(c.slots.n)
+	if leaseOf(ctx) != nil {
+		all = slices.DeleteFunc(all, func(i int) bool { return c.locker.backend().heldBy(ctx, c.slots.slotKey(i)) != nil })
+	}
+	if len(all) == 0 {
+		return nil, c.slots.failed(errNested)
+	}
+	return all, nil
+}
+
+// slotResult is the outcome of a request for one slot.
+type slotResult struct {
+	index int
+	lease *Lease
+	err   error
+}
+
+func (c *slotCall) request(ctx context.Context, index int, s *settings) slotResult {
+	lease, err := c.acquire(ctx, c.slots.slotKey(index), s)
+	return slotResult{index, lease, err}
+}
+
+// probe makes one attempt for each slot until it has one. That takes at most 18 waves.
+func (c *slotCall) probe(ctx context.Context) error {
+	untried, err := c.candidates(ctx)
+	if err != nil {
+		return err
+	}
+	s := c.step()
+	s.wait = 0
+	var rejection error
+	for tried := 0; len(untried) > 0; {
+		wave := untried[:min(max(tried/2, 1), len(untried))]
+		untried, tried = untried[len(wave):], tried+len(wave)
+		var failure error
+		for _, r := range c.probeWave(ctx, wave, s) {
+			switch {
+			case r.err == nil && c.slot == nil:
+				c.slot, c.index = r.lease, r.index
+			case r.err == nil:
+				c.discardLater(ctx, r.lease)
+			case errors.Is(r.err, ErrHeld):
+				rejection = r.err
+			default:
+				failure = r.err
+			}
+		}
+		switch {
+		case c.slot != nil:
+			return nil
+		case ctx.Err() != nil && rejection != nil:
+			return withEndCause(c.slots.full(rejection), ctx.Err())
+		case failure != nil:
+			return failure
+		}
+	}
+	c.timeouts = 0 // the stores respond within the usual timeout
+	return c.slots.full(rejection)
+}
+
+func (c *slotCall) probeWave(ctx context.Context, wave []int, s *settings) []slotResult {
+	if len(wave) == 1 {
+		return []slotResult{c.request(ctx, wave[0], s)}
+	}
+	results := make([]slotResult, len(wave))
+	fanout.Parallel(len(wave), func(i int) bool {
+		results[i] = c.request(ctx, wave[i], s)
+		return true
+	})
+	return results
+}
+
+// gather joins the queues of at most limit slots, and keeps the first slot that it gets. It returns
+// nil without a slot if ctx ends first.
+func (c *slotCall) gather(ctx context.Context, limit int) error {
+	untried, err := c.candidates(ctx)
+	if err != nil {
+		return err
+	}
+	untried = untried[:min(limit, len(untried))]
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	g := slotGathering{slotCall: c, results: make(chan slotResult), queued: make(chan struct{}, len(untried))}
+	// A lease that is parked behind another one of this Locker makes no attempt, and must not hold up the next wave.
+	stalled := time.NewTicker(c.locker.backend().callLimit(c.settings))
+	defer stalled.Stop()
+	for asked, queued := 0, 0; ; {
+		if queued >= asked {
+			wave := untried[:min(max(asked, firstWave), len(untried))]
+			untried, asked = untried[len(wave):], asked+len(wave)
+			for _, index := range wave {
+				go g.await(ctx, index) // exits once ctx is done and its request is withdrawn
+			}
+		}
+		select {
+		case <-g.queued:
+			queued++
+		case <-stalled.C:
+			if len(untried) == 0 {
+				stalled.Stop()
+			} else if errors.Is(c.line.reason(), ErrHeld) {
+				queued = asked
+			}
+		case r := <-g.results:
+			if r.err != nil && ctx.Err() != nil {
+				return nil
+			}
+			c.slot, c.index = r.lease, r.index
+			return r.err
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// slotGathering is one call of gather.
+type slotGathering struct {
+	*slotCall
+	results chan slotResult
+	queued  chan struct{} // receives once for each slot that has turned out to be held
+}
+
+// await waits for one slot, and releases it if gather no longer needs it.
+func (g slotGathering) await(ctx context.Context, index int) {
+	queued := sync.OnceFunc(func() { g.queued <- struct{}{} })
+	s := g.step()
+	s.wait = -1
+	s.onRejected = func(why error) {
+		if errors.Is(why, ErrHeld) {
+			why = g.slots.full(why)
+			queued()
+		}
+		g.line.setReason(why)
+	}
+	r := g.request(ctx, index, s)
+	select {
+	case g.results <- r:
+	case <-ctx.Done():
+		if r.err == nil {
+			_ = r.lease.Release(ctx) // the Locker retries a release that fails
+		}
+	}
+}
