@@ -11,7 +11,7 @@ var bugs = []bug{
 	},
 	{
 		name: "close-stops-following-a-change-early",
-		edits: []edit{{"quorum.go", "leases := l.leases.Close()",
+		edits: []edit{{"close.go", "leases := l.leases.Close()",
 			"if BUG { if change := l.stopFollowing(); change != nil { change.Finish(ctx) } }; leases := l.leases.Close()"}},
 		symptom: ".",
 		needs:   []feature{changeSets, workOnce, useClose},
@@ -27,7 +27,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "slots-leaks-the-count-lock",
-		edits:   []edit{{"slots.go", "shared := call.leave()", "shared := call.leave(); if BUG { call.count, shared = nil, nil }"}},
+		edits:   []edit{{"slots.go", "c.discard(ctx, c.count, shared)", "if !BUG { c.discard(ctx, c.count, shared) }"}},
 		symptom: "^leak/lease",
 		needs:   []feature{workSlots},
 		seeds:   []uint64{13, 27, 29, 57, 87},
@@ -56,7 +56,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "close-releases-under-a-running-function",
-		edits:   []edit{{"quorum.go", "if owner.inUse {\n\t\t\towner.skipped", "if owner.inUse && !BUG {\n\t\t\towner.skipped"}},
+		edits:   []edit{{"close.go", "if owner.inUse {\n\t\t\towner.skipped", "if owner.inUse && !BUG {\n\t\t\towner.skipped"}},
 		symptom: "^safety/overlap with a running function",
 		needs:   []feature{useClose},
 		seeds:   []uint64{138, 256, 259, 344, 366},
