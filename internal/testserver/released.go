@@ -26,12 +26,14 @@ const (
 	FourthRelease Release = "3950e9d17707ffbc5582bb88ac33bb236284292b"
 	// FifthRelease added the recipes.
 	FifthRelease Release = "917feeac71556b3170a2cb5e36d4d3e22e08425c"
+	// SixthRelease is the first whose waiters linger on Redis.
+	SixthRelease Release = "ad3767b6ae922e96892366bc5c6d073c272feaab"
 	// LatestRelease is the most recent release.
-	LatestRelease = FifthRelease
+	LatestRelease = SixthRelease
 )
 
 // Releases lists all earlier releases, oldest first.
-var Releases = []Release{FirstRelease, SecondRelease, ThirdRelease, FourthRelease, FifthRelease}
+var Releases = []Release{FirstRelease, SecondRelease, ThirdRelease, FourthRelease, FifthRelease, SixthRelease}
 
 // ReleasesSince returns the releases with which to run a mixed-version test that needs the features
 // of oldest. So that CI does not grow with each release, those are only oldest and [LatestRelease],
