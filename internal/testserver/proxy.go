@@ -34,6 +34,7 @@ type Proxy struct {
 	conns  map[net.Conn]bool // true after Forget
 
 	traffic Traffic
+	open    int // connections of clients
 }
 
 // NewProxy starts a proxy for the server at an address.
@@ -138,6 +139,13 @@ func (p *Proxy) Traffic() Traffic {
 	return p.traffic
 }
 
+// OpenConnections returns the number of connections that clients have open.
+func (p *Proxy) OpenConnections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.open
+}
+
 // meteredConn adds the requests on a client's connection to the proxy's [Traffic].
 type meteredConn struct {
 	net.Conn
@@ -179,7 +187,13 @@ func (p *Proxy) serve(client net.Conn) {
 	p.mu.Lock()
 	to := p.to
 	p.traffic.Connections++
+	p.open++
 	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.open--
+	}()
 	server, err := net.DialTimeout("tcp", to, stopLimit)
 	if err != nil {
 		return

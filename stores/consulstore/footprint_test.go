@@ -1,0 +1,22 @@
+//go:build unix
+
+package consulstore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/consulstore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	acceptance.Footprint{
+		Opener:      consulstore.Opener(),
+		Server:      testserver.Consul(t).Addr,
+		DSN:         func(addr string) string { return "consul://" + addr + "?name=a" },
+		Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: 65, After: 64},
+		Requests:    acceptance.RequestLimits{Free: 6, Waiting: 10, Contended: 15},
+	}.Run(t)
+}

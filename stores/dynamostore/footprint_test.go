@@ -1,0 +1,23 @@
+//go:build unix
+
+package dynamostore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/dynamostore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	server := testserver.Dynalite(t)
+	acceptance.Footprint{
+		Opener:      dynamostore.Opener(),
+		Server:      server.Addr,
+		DSN:         func(addr string) string { return table{"http://" + addr, testserver.DynaliteTable}.dsn() },
+		Connections: acceptance.ConnectionLimits{Idle: 3, Loaded: 45, After: 45},
+		Requests:    acceptance.RequestLimits{Free: 4, Waiting: 20, Contended: 10},
+	}.Run(t)
+}

@@ -1,0 +1,19 @@
+//go:build linux || darwin
+
+package filestore
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	dsn := "file:" + newDir(t)
+	acceptance.Footprint{
+		Opener:   Opener(),
+		DSN:      func(string) string { return dsn },
+		Requests: acceptance.RequestLimits{Free: 2, Waiting: 10, Contended: 4},
+	}.Run(t)
+}

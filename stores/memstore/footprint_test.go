@@ -1,0 +1,19 @@
+//go:build unix
+
+package memstore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	acceptance.Footprint{
+		Opener:   memstore.Opener(),
+		DSN:      func(string) string { return "memory://a" },
+		Requests: acceptance.RequestLimits{Free: 2, Waiting: 5, Contended: 4},
+	}.Run(t)
+}

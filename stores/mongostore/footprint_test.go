@@ -1,0 +1,22 @@
+//go:build unix
+
+package mongostore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/mongostore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	acceptance.Footprint{
+		Opener:      mongostore.Opener(),
+		Server:      testserver.NewMongoDB(t).Addr(),
+		DSN:         func(addr string) string { return "mongodb://" + addr + "/locks?name=a&directConnection=true" },
+		Connections: acceptance.ConnectionLimits{Idle: 5, Loaded: 30, After: 30},
+		Requests:    acceptance.RequestLimits{Free: 4, Waiting: 20, Contended: 10},
+	}.Run(t)
+}

@@ -1,0 +1,23 @@
+//go:build unix
+
+package mysqlstore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/stores/mysqlstore"
+)
+
+func TestFootprint(t *testing.T) {
+	onBoth(t, func(t *testing.T, f *flavor) {
+		server, table := f.shared(t), newName()
+		acceptance.Footprint{
+			Opener:      mysqlstore.Opener(),
+			Server:      server.Addr,
+			DSN:         func(addr string) string { return at(addr, table) },
+			Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: 16, After: 16},
+			Requests:    acceptance.RequestLimits{Free: 3, Waiting: 30, Contended: 8},
+		}.Run(t)
+	})
+}

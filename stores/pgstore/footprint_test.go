@@ -1,0 +1,24 @@
+//go:build unix
+
+package pgstore_test
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/pgstore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	most := max(16, 4*runtime.GOMAXPROCS(0)) + 2 // the pool, the listener and the check for a failover
+	acceptance.Footprint{
+		Opener:      pgstore.Opener(),
+		Server:      testserver.Postgres(t).Addr,
+		DSN:         func(addr string) string { return "postgres://postgres@" + addr + "/postgres?name=a&sslmode=disable" },
+		Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: most, After: most},
+		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 5, Contended: 5},
+	}.Run(t)
+}

@@ -1,0 +1,22 @@
+//go:build unix
+
+package redisstore_test
+
+import (
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/redisstore"
+)
+
+func TestFootprint(t *testing.T) {
+	t.Parallel()
+	acceptance.Footprint{
+		Opener:      redisstore.Opener(),
+		Server:      testserver.Redis(t).Addr,
+		DSN:         func(addr string) string { return "redis://" + addr + "?name=a" },
+		Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: 8, After: 8},
+		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 8, Contended: 5},
+	}.Run(t)
+}
