@@ -112,6 +112,12 @@ func (n *PostgresNode) URL() string {
 	return "postgres://postgres@" + n.Addr + "/postgres?sslmode=" + mode
 }
 
+// Exec runs statements as the superuser, and fails the test if one of them fails.
+func (n *PostgresNode) Exec(statements ...string) {
+	n.t.Helper()
+	n.tool("psql", "--no-psqlrc", "--dbname", n.URL(), "--command", strings.Join(statements, ";\n"))
+}
+
 // Stop kills all processes of the server as kill -9 does.
 func (n *PostgresNode) Stop() {
 	n.t.Helper()
@@ -120,6 +126,12 @@ func (n *PostgresNode) Stop() {
 		n.signalGroup(syscall.SIGKILL)
 	}
 	n.end(syscall.SIGKILL)
+}
+
+// Terminate shuts the server down cleanly, without waiting for its clients.
+func (n *PostgresNode) Terminate() {
+	n.t.Helper()
+	n.end(syscall.SIGINT)
 }
 
 // Restart kills the server if it is running, and starts it with the same address and data.
