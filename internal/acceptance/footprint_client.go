@@ -49,8 +49,9 @@ func newMeteredClient(t *testing.T, f Footprint) *meteredClient {
 		store, c.connections = c.set, proxy.OpenConnections
 		c.requests = func() int { return proxy.Traffic().RoundTrips }
 	}
-	options := []quorum.Option{quorum.ReleaseLimit(time.Minute), quorum.FailOnOutage(), quorum.Observe(c.events.observe)}
-	c.locks = Locker(t, store, slices.Concat(longTimeouts, options)...)
+	// No call times out on a loaded machine, and no lease is renewed.
+	c.locks = Locker(t, store, quorum.TTL(5*time.Minute), quorum.MaxTTL(5*time.Minute), quorum.CallLimit(time.Minute),
+		quorum.ReleaseLimit(time.Minute), quorum.FailOnOutage(), quorum.Observe(c.events.observe))
 	return c
 }
 
