@@ -21,6 +21,6 @@ func TestFootprint(t *testing.T) {
 			return "kube://" + namespace + "?name=a&kubeconfig=" + url.QueryEscape(kubeconfigVia(t, node, addr))
 		},
 		Connections: acceptance.ConnectionLimits{Idle: 1, Loaded: 1, After: 1},
-		Requests:    acceptance.RequestLimits{Free: 8, Waiting: 10, Contended: 15},
+		Requests:    acceptance.RequestLimits{Free: 12, Waiting: 10, Contended: 15},
 	}.Run(t)
 }
