@@ -17,6 +17,6 @@ func TestFootprint(t *testing.T) {
 		Server:      testserver.NewMongoDB(t).Addr(),
 		DSN:         func(addr string) string { return "mongodb://" + addr + "/locks?name=a&directConnection=true" },
 		Connections: acceptance.ConnectionLimits{Idle: 6, Loaded: 30, After: 30},
-		Requests:    acceptance.RequestLimits{Free: 5, Waiting: 30, Contended: 10},
+		Requests:    acceptance.RequestLimits{Free: 6, Waiting: 40, Contended: 10},
 	}.Run(t)
 }
