@@ -17,7 +17,7 @@ require (
 	github.com/quorumlock/quorum/stores/pgstore v0.0.0-20261229085631-54e83973fe4e
 	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20261229085631-54e83973fe4e
 	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20261229085631-54e83973fe4e
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.2
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
