@@ -113,6 +113,9 @@ func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *re
 // because of one of them.
 func (b *scriptBatch) distribute() {
 	text, err := b.cmd.Result()
+	if text == "" && err == nil { // a batch has at least two calls, so its reply has a newline
+		err = errNoReply
+	}
 	for _, c := range b.calls {
 		var line string
 		line, text, _ = strings.Cut(text, "\n")

@@ -313,7 +313,7 @@ func (b *batcher) needsPipeline(c *call) bool {
 	}
 	// Reading the pool's statistics allocates, so other calls do it only after a renewal or a
 	// connection test has found the pool exhausted.
-	checksPool := c.verb == extend || b.bypassing.Load()
+	checksPool := c.verb == extend || c.verb == linger || b.bypassing.Load()
 	return checksPool && b.bypassesMainPool()
 }
 
@@ -393,13 +393,25 @@ func (b *batcher) sendOne(ctx context.Context, c *call) {
 
 // readReply copies the result of the call's command into the call.
 func (c *call) readReply() {
-	val, err := c.cmd.Result()
+	val := c.cmd.Val()
 	if text, ok := val.(string); ok {
 		c.text = text
 	} else {
 		c.reply = val
 	}
-	c.err = err
+	c.err = replyError(&c.cmd)
+}
+
+// errNoReply is an unknown outcome, because the server may have executed the command.
+var errNoReply = errors.New("the client returned neither a reply nor an error; check its hooks")
+
+// replyError returns the error of a command, or errNoReply if it has no result at all. A null reply
+// from the server is redis.Nil.
+func replyError(cmd *redis.Cmd) error {
+	if cmd.Err() == nil && cmd.Val() == nil {
+		return errNoReply
+	}
+	return cmd.Err()
 }
 
 // recoverPanic turns a panic in the client or its hooks into an unknown outcome. The calls are not

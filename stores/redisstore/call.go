@@ -104,6 +104,9 @@ var callPool = sync.Pool{New: func() any { return &call{} }}
 
 // command returns the call's own command.
 func (c *call) command(ctx context.Context) *redis.Cmd {
+	if c.verb == linger { // ringNow has prepared it
+		return &c.cmd
+	}
 	keys := c.paramCount // plus the record's key, minus the packed argument
 	if c.verb == inspect {
 		keys++ // it has no packed argument

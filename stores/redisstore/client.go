@@ -13,6 +13,9 @@ func unsupportedClient(client redis.UniversalClient) string {
 	switch c := client.(type) {
 	case *redis.Ring:
 		return "a *redis.Ring shards keys across independent servers; create a separate store for each server with redis.NewClient"
+	case *redis.MultiDBClient:
+		return "each *redis.MultiDBClient selects its own active database, so two processes could hold one lock; " +
+			"create a separate store for each database with redis.NewClient"
 	case *redis.ClusterClient:
 		if usesSentinel(c) {
 			return "a client from redis.NewFailoverClusterClient presents a Sentinel deployment as a Cluster; " +

@@ -18,6 +18,9 @@ import (
 
 func TestNewRejectsUnsupportedClients(t *testing.T) {
 	addrs := []string{testserver.RefusingAddr(t)}
+	if _, err := redisstore.New("a", new(redis.MultiDBClient)); !errors.Is(err, quorum.ErrUnsupported) {
+		t.Errorf("New with a MultiDBClient = %v, want ErrUnsupported", err)
+	}
 	for name, test := range map[string]struct {
 		client      redis.UniversalClient
 		alternative string

@@ -49,6 +49,11 @@ func responded(err error) bool {
 	return err == nil || errors.As(err, &reply)
 }
 
+func isTimeout(err error) bool {
+	var timeout interface{ Timeout() bool }
+	return errors.As(err, &timeout) && timeout.Timeout()
+}
+
 func (t *trust) trusted() bool { return !t.suspect.Load() && within(trustWindow, &t.lastResponse) }
 
 // checkTimeLeft returns an error if a call has less than a round trip left after waiting for a
@@ -85,14 +90,13 @@ func (b *batcher) connect(ctx context.Context, limit time.Duration) error {
 	for {
 		began := time.Now()
 		idle, err := b.testConnections(ctx, limit)
-		var timeout interface{ Timeout() bool }
 		switch {
 		case err == nil:
 			b.trust.lastTest.Store(time.Now().UnixNano())
 			b.trust.testTook.Store(int64(time.Since(began)))
 			b.trust.suspect.Store(false)
 			return nil
-		case ctx.Err() != nil, idle == 0 && !(errors.As(err, &timeout) && timeout.Timeout()):
+		case ctx.Err() != nil, idle == 0 && !isTimeout(err):
 			return err
 		}
 		limit *= 2
@@ -176,24 +180,31 @@ func (b *batcher) closeIdleConnections(ctx context.Context) {
 	for n := b.client.PoolStats().IdleConns; n > 0; n = min(n-1, b.client.PoolStats().IdleConns) {
 		_ = b.client.Do(ctx, "ping", unwritable{})
 	}
-	idle := func() uint32 {
-		if stats := b.client.PoolStats().PipelineStats; stats != nil {
-			return stats.IdleConns
-		}
-		return 0
+	for n := idlePipelineConnections(b.client); n > 0; n = min(n-1, idlePipelineConnections(b.client)) {
+		closePipelineConnection(ctx, b.client)
 	}
-	for n := idle(); n > 0; n = min(n-1, idle()) {
-		pipe := b.client.Pipeline()
-		pipe.Do(ctx, "ping", unwritable{})
-		_, _ = pipe.Exec(ctx)
+}
+
+// idlePipelineConnections returns 0 for a client without a separate pool for pipelines.
+func idlePipelineConnections(c redis.UniversalClient) uint32 {
+	if stats := c.PoolStats().PipelineStats; stats != nil {
+		return stats.IdleConns
 	}
+	return 0
+}
+
+// closePipelineConnection closes the connection that the next pipeline would use.
+func closePipelineConnection(ctx context.Context, c redis.UniversalClient) {
+	pipe := c.Pipeline()
+	pipe.Do(ctx, "ping", unwritable{})
+	_, _ = pipe.Exec(ctx)
 }
 
 // unwritable is a command argument that cannot be encoded. Only the client's hooks see its error.
 type unwritable struct{}
 
 func (unwritable) MarshalBinary() ([]byte, error) {
-	return nil, errors.New("redisstore: closing an idle connection after a possible failover")
+	return nil, errors.New("redisstore: closing an idle connection")
 }
 
 // spareConnections is the number of requests that a new Locker sends alongside its first
@@ -292,19 +303,24 @@ func (s *Store) needsReload(scripts *scriptSet, info *serverInfo) bool {
 func (s *Store) dialServerInfo(o *redis.Options) (info *serverInfo, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
-	c := redis.NewClient(&redis.Options{
-		Network: o.Network, Addr: o.Addr, Dialer: quiet(o.Dialer), OnConnect: o.OnConnect, Protocol: o.Protocol,
-		Username: o.Username, Password: o.Password, CredentialsProvider: o.CredentialsProvider,
-		CredentialsProviderContext: o.CredentialsProviderContext, StreamingCredentialsProvider: o.StreamingCredentialsProvider,
-		MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true, PoolSize: 1, PipelinePoolSize: -1,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
+	c := redis.NewClient(singleConnection(o))
 	defer c.Close()
 	err = c.Watch(ctx, func(tx *redis.Tx) (err error) {
 		info, err = s.readServerInfo(ctx, tx)
 		return err
 	})
 	return info, err
+}
+
+// singleConnection returns the options of a client with one connection to the server of o.
+func singleConnection(o *redis.Options) *redis.Options {
+	return &redis.Options{
+		Network: o.Network, Addr: o.Addr, Dialer: quiet(o.Dialer), OnConnect: o.OnConnect, Protocol: o.Protocol,
+		Username: o.Username, Password: o.Password, CredentialsProvider: o.CredentialsProvider,
+		CredentialsProviderContext: o.CredentialsProviderContext, StreamingCredentialsProvider: o.StreamingCredentialsProvider,
+		MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true, PoolSize: 1, PipelinePoolSize: -1,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	}
 }
 
 // QuietDialer returns a Dialer whose failures go-redis does not log. Otherwise its process-wide

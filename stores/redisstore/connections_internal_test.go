@@ -6,6 +6,23 @@ import (
 	"time"
 )
 
+func TestOneStallIsOneStrike(t *testing.T) {
+	var support lingerSupport
+	beforeStall := time.Now().Add(-time.Second)
+	for range 2 * maxStrikes {
+		support.strike(obstacleHeldUp, beforeStall)
+	}
+	if support.pausing() {
+		t.Error("requests that failed together have paused the fast handover")
+	}
+	for range maxStrikes - 1 {
+		support.strike(obstacleHeldUp, time.Now())
+	}
+	if !support.pausing() {
+		t.Error("consecutive failures have not paused the fast handover")
+	}
+}
+
 func TestSlowConnectionTestRejectsOnlyTheCallsThatWaitedForIt(t *testing.T) {
 	var connections trust
 	ended := time.Now()

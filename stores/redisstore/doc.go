@@ -14,7 +14,8 @@
 //     their fencing tokens. A server that hides its policy is rejected once it has evicted a
 //     key, and [Store.Advice] warns until then. If the provider does not let you change the
 //     policy, use a dedicated server with ample memory, an alert on its usage, and [NeverFull].
-//   - INFO must report run_id, unless [VoteAfterRestart] is set.
+//   - INFO must report run_id, unless [VoteAfterRestart] is set. A run_id of all zeros hides
+//     failovers, so Init rejects such a server, and [Store.Advice] warns if it is already in use.
 //   - EVALSHA and either SCRIPT LOAD or EVAL must be available, and scripts must be able to
 //     access undeclared keys in the slot of their declared keys.
 //   - Pub/Sub is optional. Without it, waiters poll.
@@ -66,6 +67,7 @@
 // [New] lists the kinds of go-redis client that it accepts. A program that uses another library,
 // such as rueidis, valkey-go or redigo, can keep it and open the store from a DSN.
 //
+// A client from a DSN uses its connections in rotation, so that none goes stale during light traffic.
 // The store tests idle connections after ten seconds without traffic or after a timeout. It
 // closes them when the server is demoted or replaced or loses its scripts, so that requests
 // follow the address to the current primary. The client's hooks see this as failed PINGs.
@@ -109,11 +111,13 @@
 // call that needs the full script, for example because the lock is held, takes a second round
 // trip. Tracing hooks see a shared round trip without the contexts of its callers.
 //
-// The next waiter's request waits in the server behind a BLPOP, and blocks a connection of the pool
-// that serves pipelines. It does so only if three other connections remain free, and for at most a
-// quarter of ReadTimeout. The stores of a client block at most half of that pool, and at most 16
-// connections. If the server or a proxy rejects the BLPOP, or holds up other connections behind it,
-// the store stops for a minute, and for twice as long each time, up to an hour.
+// The next waiter's request waits in the server behind a BLPOP, for at most a quarter of ReadTimeout;
+// see [NoFastHandover]. The stores of a client block at most two connections. A store from a DSN opens
+// separate ones, and closes them after three idle seconds. On your client, the store uses the pipeline
+// pool while three other connections remain free there, and closes those that it added after an idle
+// minute, which hooks see as failed PINGs. If the server is close to maxclients, or if it or a proxy
+// rejects the BLPOP or holds up other connections behind it, the store stops for a minute, and for
+// twice as long each time, up to an hour.
 //
 // # Restarts and failover
 //

@@ -112,5 +112,14 @@ func EndLingerPause(s *Store) {
 func Lingering(s *Store) int {
 	s.lingering.mu.Lock()
 	defer s.lingering.mu.Unlock()
-	return len(s.lingering.turns)
+	return len(s.lingering.busy)
+}
+
+// ExpireLines makes s behave as if no request had lingered for a long time.
+func ExpireLines(s *Store) {
+	s.lingering.mu.Lock()
+	defer s.lingering.mu.Unlock()
+	for _, n := range s.lingering.idle {
+		n.expiry.Reset(0)
+	}
 }

@@ -1,87 +1,122 @@
 package redisstore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// lingering tracks the requests of a store that wait in the server, each on its own connection.
+// lingering tracks the requests of a store that wait in the server, each on its own line.
 type lingering struct {
 	client     *redis.Client // nil if no request can linger
+	owned      bool          // the store owns the client
 	closing    chan struct{} // closed by stop
 	goroutines sync.WaitGroup
 
 	mu     sync.Mutex
-	turns  map[chan struct{}]string // for each request, the signal of its turn and its owner's digest
+	busy   map[*line]string // for each line in use, the digest of its request's owner
+	idle   []*line          // the most recently used is last
 	closed bool
 	ended  chan struct{} // closed when all goroutines have ended after stop
 }
 
-// run calls send on another goroutine, because go-redis does not interrupt a read when ctx is
-// canceled. It does not call send if the store is closed or the pool has no room. After an error,
-// send may still be running.
-func (l *lingering) run(ctx context.Context, r *quorum.Request, send func(ctx context.Context, turn <-chan struct{})) error {
-	turn, done := make(chan struct{}, 1), make(chan error, 1)
-	if !l.add(turn, r.Owner.Digest()) {
+// take returns a line for a request, or nil if the store is closed or has no room for another. The
+// caller must pass it to start or put.
+func (l *lingering) take(scripts *scriptSet, digest string) *line {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed || !l.reserveConnection() {
 		return nil
 	}
+	n := l.takeIdle(scripts)
+	if n == nil {
+		n = l.newLine()
+	}
+	n.turn = make(chan struct{}, 1)
+	l.busy[n] = digest
+	l.goroutines.Add(1)
+	return n
+}
+
+// takeIdle removes and returns an idle line that is not outdated, or nil. The caller holds mu.
+func (l *lingering) takeIdle(scripts *scriptSet) *line {
+	for len(l.idle) > 0 {
+		last := len(l.idle) - 1
+		n := l.idle[last]
+		l.idle = slices.Delete(l.idle, last, last+1)
+		n.expiry.Stop()
+		if !n.outdatedBy(scripts) {
+			return n
+		}
+		l.discard(n)
+	}
+	return nil
+}
+
+// put ends the use of a line, and keeps it for a while if it works.
+func (l *lingering) put(n *line) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.goroutines.Done()
+	delete(l.busy, n)
+	l.unreserveConnection()
+	if l.closed || n.scripts == nil {
+		l.discard(n)
+		return
+	}
+	l.idle = append(l.idle, n)
+	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends after closeLimit at the latest
+}
+
+// expire gives a line back if it is still idle.
+func (l *lingering) expire(n *line) {
+	l.mu.Lock()
+	i := slices.Index(l.idle, n)
+	if i < 0 {
+		l.mu.Unlock()
+		return
+	}
+	l.idle = slices.Delete(l.idle, i, i+1)
+	l.goroutines.Add(1)
+	l.mu.Unlock()
+	defer l.goroutines.Done()
+	l.giveBack(n)
+}
+
+// start calls use on another goroutine, because go-redis does not interrupt a read when ctx is
+// canceled, and then puts the line back. The channel receives an error if use did not return.
+func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use func(context.Context)) <-chan error {
+	done := make(chan error, 1)
 	go func() { // ends with the response or a timeout, which stop brings forward
 		err := errAborted
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("the client panicked: %v", p)
 			}
-			l.remove(turn)
+			l.put(n)
 			done <- err
 		}()
-		ctx, cancel := request.Bound(ctx, cmp.Or(r.Limit, defaultLimit))
+		ctx, cancel := request.Bound(ctx, limit)
 		defer cancel()
-		send(ctx, turn)
+		use(ctx)
 		err = nil
 	}()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// add registers a request, and reports whether it may block a connection.
-func (l *lingering) add(turn chan struct{}, digest string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed || !reserveConnection(l.client) {
-		return false
-	}
-	l.turns[turn] = digest
-	l.goroutines.Add(1)
-	return true
-}
-
-func (l *lingering) remove(turn chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.turns, turn)
-	unreserveConnection(l.client)
-	l.goroutines.Done()
+	return done
 }
 
 // onTurn signals the requests of an owner whose turn was published.
 func (l *lingering) onTurn(digest string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for turn, owner := range l.turns {
-		if owner == digest && len(turn) == 0 {
-			turn <- struct{}{}
+	for n, owner := range l.busy {
+		if owner == digest && len(n.turn) == 0 {
+			n.turn <- struct{}{}
 		}
 	}
 }
@@ -111,7 +146,7 @@ func (l *lingering) awaitRing(ctx context.Context, delay time.Duration, turn, re
 	}
 }
 
-// stop ends the delay of every request, and keeps later ones from lingering.
+// stop ends the delay of every request, closes the store's own lines, and keeps later ones from lingering.
 func (l *lingering) stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,6 +155,14 @@ func (l *lingering) stop() {
 	}
 	l.closed, l.ended = true, make(chan struct{})
 	close(l.closing)
+	for _, n := range l.idle {
+		n.expiry.Stop()
+		l.discard(n)
+	}
+	l.idle = nil
+	for n := range l.busy {
+		l.discard(n)
+	}
 	go func() { // ends with the last request
 		l.goroutines.Wait()
 		close(l.ended)

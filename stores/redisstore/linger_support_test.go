@@ -34,6 +34,19 @@ func (a aroundPipeline) ProcessPipelineHook(next redis.ProcessPipelineHook) redi
 	}
 }
 
+// aroundCommands is like aroundPipeline, but also wraps single commands.
+type aroundCommands struct{ aroundPipeline }
+
+func (a aroundCommands) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return a.around([]redis.Cmder{cmd}, func() error { return next(ctx, cmd) })
+	}
+}
+
+func wrapCommands(around func(cmds []redis.Cmder, send func() error) error) redis.Hook {
+	return aroundCommands{aroundPipeline{func(...string) {}, around}}
+}
+
 func isBLPOP(cmd redis.Cmder) bool { return cmd.Name() == "blpop" }
 
 // onBLPOP returns a hook that calls f before a BLPOP is sent.
@@ -136,7 +149,7 @@ func TestLingeringFollowsChangedPermissions(t *testing.T) {
 	}
 }
 
-// The hook sends one pipeline at a time, like a proxy with a single connection to the server.
+// The hook sends one request at a time, like a proxy with a single connection to the server.
 func TestStoreStopsLingeringBehindMultiplexingProxy(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
@@ -144,13 +157,13 @@ func TestStoreStopsLingeringBehindMultiplexingProxy(t *testing.T) {
 	s := store(t, own)
 	_, waiter := c.queue(s, "k")
 	var upstream sync.Mutex
-	own.AddHook(aroundPipeline{func(...string) {}, func(cmds []redis.Cmder, send func() error) error {
-		if cmds[0].Name() == "evalsha" { // the handshake of a new connection is a nested pipeline
+	own.AddHook(wrapCommands(func(cmds []redis.Cmder, send func() error) error {
+		if cmds[0].Name() == "evalsha" { // the handshake of a new connection is nested
 			upstream.Lock()
 			defer upstream.Unlock()
 		}
 		return send()
-	}})
+	}))
 	await(t, "the store to stop lingering", func() bool {
 		waiter.Owner = owner() // a late ring would end the next request of the same owner
 		for _, linger := range []time.Duration{0, 10 * time.Millisecond} {

@@ -152,54 +152,60 @@ func TestBellOfDisconnectedWaiterExpires(t *testing.T) {
 
 func TestLingeringLeavesConnectionsFree(t *testing.T) {
 	t.Parallel()
-	for name, options := range map[string]redis.Options{
-		"main pool":      {PoolSize: 4, PipelinePoolSize: -1},
-		"MaxActiveConns": {PoolSize: 50, MaxActiveConns: 4, PipelinePoolSize: -1},
-		"pipeline pool":  {PoolSize: 1, PipelinePoolSize: 4},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := newContest(t)
-			shared := c.client(options)
-			first, second := store(t, shared), store(t, shared)
-			held, waiter := c.queue(first, "k")
-			result := startAcquire(t.Context(), t, first, waiter)
-			c.awaitBlocked(1)
-			c.wantNoDelay(first, "same store")
-			c.wantNoDelay(second, "other store")
-			if _, err := first.Extend(t.Context(), held); err != nil {
-				t.Errorf("renewal beside a lingering request: %v", err)
-			}
-			mustDo(t, shared, "ping")
-			mustRelease(t, first, held)
-			if err := result(); err != nil {
-				t.Fatal(err)
-			}
-			c.wantHandover(second, "afterward")
-		})
+	c := newContest(t)
+	shared := c.client(redis.Options{PoolSize: 1, PipelinePoolSize: 4})
+	first, second := store(t, shared), store(t, shared)
+	held, waiter := c.queue(first, "k")
+	result := startAcquire(t.Context(), t, first, waiter)
+	c.awaitBlocked(1)
+	c.wantNoDelay(first, "same store")
+	c.wantNoDelay(second, "other store")
+	if _, err := first.Extend(t.Context(), held); err != nil {
+		t.Errorf("renewal beside a lingering request: %v", err)
 	}
+	mustDo(t, shared, "ping")
+	mustRelease(t, first, held)
+	if err := result(); err != nil {
+		t.Fatal(err)
+	}
+	c.wantHandover(second, "afterward")
 }
 
 func TestLingeringYieldsToBusyApplication(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
-	shared := c.client(redis.Options{PoolSize: 4, PipelinePoolSize: -1})
-	s, conn := store(t, shared), shared.Conn()
-	if err := conn.Ping(t.Context()).Err(); err != nil {
-		t.Fatal(err)
-	}
+	shared := c.client(redis.Options{PipelinePoolSize: 4})
+	s, ended := store(t, shared), make(chan struct{})
+	go func() { // ends with the RPUSH, or when the client is closed
+		defer close(ended)
+		pipe := shared.Pipeline()
+		pipe.Do(t.Context(), "blpop", "jobs", 0)
+		_, _ = pipe.Exec(t.Context())
+	}()
+	c.awaitBlocked(1)
 	c.wantNoDelay(s, "busy")
-	_ = conn.Close()
+	mustDo(t, c.admin, "rpush", "jobs", 1)
+	<-ended
 	c.wantHandover(s, "idle")
 }
+
+// openLimiter allows every command.
+type openLimiter struct{}
+
+func (openLimiter) Allow() error       { return nil }
+func (openLimiter) ReportResult(error) {}
 
 func TestUnsuitableClientDoesNotLinger(t *testing.T) {
 	t.Parallel()
 	type wrapper struct{ *redis.Client }
 	c := newContest(t)
 	for remedy, unsuitable := range map[string]redis.UniversalClient{
-		"at least 4":     c.client(redis.Options{PoolSize: 1, PipelinePoolSize: -1}),
-		"at least 400ms": c.client(redis.Options{ReadTimeout: 399 * time.Millisecond}),
-		"*redis.Client":  wrapper{c.client(redis.Options{})},
+		"at least 4":       c.client(redis.Options{PipelinePoolSize: 3}),
+		"no pipeline pool": c.client(redis.Options{PoolSize: 50, PipelinePoolSize: -1}),
+		"MaxActiveConns":   c.client(redis.Options{MaxActiveConns: 50}),
+		"Limiter":          c.client(redis.Options{Limiter: openLimiter{}}),
+		"at least 400ms":   c.client(redis.Options{ReadTimeout: 399 * time.Millisecond}),
+		"*redis.Client":    wrapper{c.client(redis.Options{})},
 	} {
 		s := store(t, unsuitable)
 		if s.Limits().Lingers {

@@ -34,8 +34,8 @@ import (
 //
 //   - name: the name of the store. It defaults to the scheme and the host or socket, followed
 //     by the master name, and by the database and the prefix unless they are 0 and "quorum".
-//   - prefix, durable, never_full, vote_after_restart: see [Prefix], [Durable], [NeverFull]
-//     and [VoteAfterRestart].
+//   - prefix, durable, never_full, no_fast_handover, vote_after_restart: see [Prefix], [Durable],
+//     [NeverFull], [NoFastHandover] and [VoteAfterRestart].
 //   - password_file: a file that contains the password. It is read for every new connection,
 //     so the password can be rotated while a lock is held.
 //   - cacert, cert, key: PEM files with the certificate authorities to trust instead of the
@@ -88,6 +88,9 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 			query.Set(key, cmp.Or(query.Get(key), (3*limit).String()))
 		}
 	}
+	// A pool normally reuses its latest connection, so that light traffic would let the others go stale
+	// unnoticed. In rotation, either all are in use or the store tests all of them; see trustWindow.
+	query.Set("pool_fifo", cmp.Or(query.Get("pool_fifo"), "true"))
 	newClient := newServerClient
 	switch suffix {
 	case clusterSuffix:
@@ -99,12 +102,13 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, malformed(err)
 	}
-	s, err := New(name, client, options...)
+	watchConnectionLimit(client)
+	s, err := New(name, client, append(options, owning(client))...)
 	if err != nil {
 		_ = client.Close()
 		return nil, err
 	}
-	s.closer, s.userOnly = client, login.userOnly()
+	s.userOnly = login.userOnly()
 	return s, nil
 }
 
@@ -276,7 +280,7 @@ func takeOptions(query url.Values) (options []Option, err error) {
 	for _, flag := range []struct {
 		name   string
 		option func() Option
-	}{{"durable", Durable}, {"never_full", NeverFull}, {"vote_after_restart", VoteAfterRestart}} {
+	}{{"durable", Durable}, {"never_full", NeverFull}, {"no_fast_handover", NoFastHandover}, {"vote_after_restart", VoteAfterRestart}} {
 		if !query.Has(flag.name) {
 			continue
 		}

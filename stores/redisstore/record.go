@@ -78,7 +78,7 @@ func (s *Store) evalRecordsOnce(
 		n.batcher.sendNow(limited, cmds)
 		cancel()
 		for k, i := range indices {
-			err := cmds[k].Err()
+			err := replyError(cmds[k])
 			switch {
 			case scripts.outdatedBy(err, replies[i].scripts == nil):
 				lost = append(lost, i)
@@ -200,6 +200,10 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	named, err := s.quarantinesOf(o.Quarantine)
 	if err != nil {
 		return s.member.Unsent(err)
+	}
+	hidesFailovers := s.runID == "" && slices.ContainsFunc(named.runIDs, isZeroRunID)
+	if o.Fresh && s.guard && hidesFailovers { // a deployment that already uses the server keeps working
+		return s.member.Unsent(fmt.Errorf("%w: %s", quorum.ErrUnsupported, zeroRunIDProblem))
 	}
 	var ps []*partition
 	var args [][]any

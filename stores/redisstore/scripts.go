@@ -420,7 +420,7 @@ func (n *node) explainLoad(ctx context.Context, step string, err error, first bo
 		err = fmt.Errorf("%w: the server responds to PING but disconnects on INFO, as sharding proxies such as twemproxy do; "+
 			"connect to a Redis server directly", quorum.ErrUnsupported)
 	case isDisconnect(err) && c.Options().TLSConfig == nil:
-		err = &neterror.TLSError{Err: fmt.Errorf("the server closed the connection immediately; if it requires TLS, use rediss:// in the DSN: %w", err)}
+		err = &neterror.TLSError{Err: fmt.Errorf("the server closed the connection immediately; if it requires TLS, use rediss:// in the DSN, or else check its maxclients: %w", err)}
 	case c.Options().TLSConfig != nil && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 		// Redis waits for a newline.
 		err = &neterror.TLSError{Err: errors.New("the server did not respond to the TLS handshake; does it speak TLS on this port?")}

@@ -32,6 +32,18 @@ const noEviction = "noeviction"
 // unknownRunID stands in for the run ID of a server that reports none.
 const unknownRunID = "unknown"
 
+// isZeroRunID reports whether a run ID is a placeholder that never changes. Such an ID stays in the
+// scripts and the record, because earlier releases use it too.
+func isZeroRunID(id string) bool { return id != "" && strings.Trim(id, "0") == "" }
+
+const (
+	runIDRemedy = "use another server, or accept two holders after a restart " +
+		"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go)"
+	zeroRunIDProblem = "the server's run_id is all zeros, so restarts and failovers cannot be detected; " + runIDRemedy
+	zeroRunIDAdvice  = "the server's run_id is all zeros, so a failover goes unnoticed and can give a lock two holders " +
+		"with the same fencing token; move the locks to another server"
+)
+
 // readServerInfo queries the server, normally in one round trip.
 func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, error) {
 	if s.runID != "" {
@@ -103,8 +115,7 @@ func (s *Store) checkServer(info *serverInfo) error {
 	case info.mode == "cluster" && s.cluster == nil:
 		problem = inCluster
 	case info.runID == unknownRunID && s.guard:
-		problem = "INFO has no run_id, so restarts cannot be detected; use another server, or accept two holders after a restart " +
-			"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go); for an in-process test server, use redisstore.RunID"
+		problem = "INFO has no run_id, so restarts cannot be detected; " + runIDRemedy + "; for an in-process test server, use redisstore.RunID"
 	case evicts && info.evictionPolicy != "":
 		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; " + remedy
 	case evicts && info.evictedKeys > 0:
@@ -149,7 +160,16 @@ func (s *Store) Advice() []string {
 		all = append(all, "the client ignores context deadlines, so an unresponsive server blocks a request until "+
 			"ReadTimeout; set ContextTimeoutEnabled")
 	}
-	return all
+	return append(all, s.ToleratedAdvice()...)
+}
+
+// ToleratedAdvice returns the part of [Store.Advice] that quorum doctor shows without failing,
+// because earlier releases accepted such a deployment.
+func (s *Store) ToleratedAdvice() []string {
+	if info := s.server.Load(); info != nil && !info.embedded && isZeroRunID(info.runID) {
+		return []string{zeroRunIDAdvice}
+	}
+	return nil
 }
 
 func (s *Store) serverAdvice(info *serverInfo) (all []string) {

@@ -86,6 +86,28 @@ func TestServerThatHidesEvictionSettings(t *testing.T) {
 	mustAcquire(t, store(t, c, redisstore.NeverFull()), request("other", owner()))
 }
 
+func TestZeroRunIDPreventsInitButNotContinuedUse(t *testing.T) {
+	t.Parallel()
+	c := client(t, testserver.Redis(t).Addr)
+	c.AddHook(infoEditor{func(...string) {}, regexp.MustCompile(`(?s)redis_version:\S+(.*run_id:)\w+`), "redis_version:7.1${1}0"})
+	if testserver.RedisMajor(t) < 7 {
+		t.Skip("the scripts for earlier versions read the real run ID")
+	}
+	s := store(t, c)
+	if err := acceptance.Locker(t, s).Init(t.Context()); !errors.Is(err, quorum.ErrUnsupported) || !contains(err.Error(), "all zeros") {
+		t.Errorf("Init = %v, want ErrUnsupported that mentions the run ID", err)
+	}
+
+	mustDo(t, c, "flushall")
+	declareNew(t, store(t, c, redisstore.RunID("0"))) // as earlier releases did
+	used := store(t, c)
+	mustAcquire(t, used, request("k", owner()))
+	wantAdvice(t, used, "all zeros")
+	if tolerated := used.ToleratedAdvice(); len(tolerated) != 1 || !contains(tolerated[0], "all zeros") {
+		t.Errorf("ToleratedAdvice = %q, want the warning about the run ID", tolerated)
+	}
+}
+
 func TestServerSettingsAreRecheckedByRunningClient(t *testing.T) {
 	t.Parallel()
 	node := testserver.Redis(t, syncedAOF)
