@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -17,7 +18,7 @@ import (
 // clock, the record and all keys once, which at least halves the server's cost. It handles only
 // calls that qualify for the fast path; the others have no effect and are resent individually.
 type scriptBatch struct {
-	cmd   *redis.StringCmd
+	cmd   *redis.Cmd
 	calls []*call
 }
 
@@ -81,7 +82,7 @@ func splitBatches(ctx context.Context, calls []*call) (batches []*scriptBatch, s
 
 // newBatchCommand returns the command that runs a batch: the keys of all calls,
 // their opcodes in one argument, and the packed argument of each.
-func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *redis.StringCmd {
+func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *redis.Cmd {
 	args := make([]any, 4, 5+4*len(calls))
 	// The strings are copied because calls are reused while go-redis may still hold the command.
 	// Passing pointers avoids an allocation per string.
@@ -105,17 +106,15 @@ func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *re
 	for _, c := range calls {
 		add(c.params[c.paramCount-1])
 	}
-	return redis.NewStringCmd(ctx, args...)
+	return redis.NewCmd(ctx, args...)
 }
 
 // distribute assigns each call its line of the reply. An empty line means that the call was not
 // executed and must be resent individually. All calls are resent if the server rejected the script
 // because of one of them.
 func (b *scriptBatch) distribute() {
-	text, err := b.cmd.Result()
-	if text == "" && err == nil { // a batch has at least two calls, so its reply has a newline
-		err = errNoReply
-	}
+	text, err := b.cmd.Text()
+	err = cmp.Or(replyError(b.cmd), err)
 	for _, c := range b.calls {
 		var line string
 		line, text, _ = strings.Cut(text, "\n")

@@ -2,8 +2,11 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 func TestOneStallIsOneStrike(t *testing.T) {
@@ -35,5 +38,18 @@ func TestSlowConnectionTestRejectsOnlyTheCallsThatWaitedForIt(t *testing.T) {
 	}
 	if err := connections.checkTimeLeft(ctx, ended.Add(time.Second)); err != nil {
 		t.Errorf("a later call is rejected: %v", err)
+	}
+}
+
+func TestBatchIsResentOnlyIfTheScriptSkippedIt(t *testing.T) {
+	for reply, want := range map[any]error{nil: errNoReply, "": errNotInBatch, "\n": errNotInBatch} {
+		b := scriptBatch{cmd: redis.NewCmd(t.Context()), calls: []*call{{opcode: 'a'}, {opcode: 'r'}}}
+		b.cmd.SetVal(reply)
+		b.distribute()
+		for _, c := range b.calls {
+			if c.resend != (reply != nil) || !errors.Is(c.err, want) {
+				t.Errorf("after the reply %q, resend = %v with the error %v; want %v", reply, c.resend, c.err, want)
+			}
+		}
 	}
 }

@@ -53,8 +53,9 @@
 // they start, so it can miss a client that has been running for longer.
 //
 // [WaitReplicas] also needs +wait, and [Durable] needs +config|get. A Cluster needs
-// +cluster|slots and the patterns ~{quorum:* and &{quorum:*. Anyone who can read the keys or
-// channels of a prefix learns owner IDs and can release their locks.
+// +cluster|slots and the patterns ~{quorum:* and &{quorum:*. go-redis first tries CLUSTER SHARDS, so
+// +cluster|shards keeps that out of the ACL log. Anyone who can read the keys or channels of a
+// prefix learns owner IDs and can release their locks.
 //
 // # Clients
 //
