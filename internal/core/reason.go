@@ -13,6 +13,7 @@ import "github.com/quorumlock/quorum/clock"
 //	  The stores' responses show a configuration mismatch                    FailureMismatch
 //	  A store reported a holder, and the usable stores are a quorum          FailureHeld
 //	  It is a turn, and the healthy usable stores are a quorum               FailureHeld
+//	  It lingered, so the next poll decides (Lease.settleAttempt)            FailureHeld
 //	  Otherwise                                                              FailureNoQuorum
 //
 //	An attempt has lost to a holder before its deadline (failAsContended):
@@ -133,7 +134,7 @@ func (q *Quorum) turnStalled() bool {
 // than on calls in flight, because an unresponsive store nearly always has one. Until every store
 // has an outcome or has timed out, it returns was.
 func (q *Quorum) waitReason(was Failure) Failure {
-	overdue := q.overdue()
+	overdue := q.overdue() &^ q.membersWhere((*member).sentLingering) // see failedWhileLingering
 	unheard := q.membersWhere(func(m *member) bool { return m.outcome == NotAsked && !m.available() }) &^ overdue
 	contended := q.Contended() &^ overdue
 	free := q.membersWhere(func(m *member) bool { return m.outcome == Ready || m.outcome == Granted || m.outcome == NotAsked }) &^ overdue

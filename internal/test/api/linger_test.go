@@ -251,21 +251,85 @@ func TestHandoverContinuesWhileAStoreHangs(t *testing.T) {
 	t.Logf("the slowest handover took %v", slowest)
 }
 
+// cancelAfter returns a context whose cancellation, unlike a deadline, is not known in advance.
+func cancelAfter(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	timer := time.AfterFunc(d, cancel)
+	t.Cleanup(func() { timer.Stop() })
+	return ctx
+}
+
+func TestLingeringDoesNotOutlastTheDeadline(t *testing.T) {
+	for timeout := 10 * time.Millisecond; timeout < 200*time.Millisecond; timeout += 15 * time.Millisecond {
+		inRelay(t, func(t *testing.T, r *relay) {
+			must(t, r.process(), relayKey)
+			r.settle()
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			start := time.Now()
+			if _, err := r.process().Acquire(ctx, relayKey); !errors.Is(err, quorum.ErrHeld) {
+				t.Errorf("Acquire = %v, want ErrHeld", err)
+			}
+			within(t, "Acquire", time.Since(start), timeout, timeout+2*relayRoundTrip)
+			if timeout > 150*time.Millisecond && r.lingeringRequests() == 0 {
+				t.Errorf("no request lingered before a deadline of %v", timeout)
+			}
+		})
+	}
+}
+
+func TestTimeoutOfLingeringRequestIsNoOutage(t *testing.T) {
+	for _, stores := range []int{1, 3} {
+		inBubble(t, stores, func(t *testing.T, b *bed) {
+			holder := must(t, b.locker(), "k")
+			b.settle()
+			for _, s := range b.spoil {
+				s.Set(storetest.On(hasLinger, storetest.LateReply(time.Minute)))
+			}
+			time.AfterFunc(3*time.Second, func() { _ = holder.Release(t.Context()) })
+			must(t, b.locker(quorum.FailOnOutage()), "k")
+			if len(b.spoil[b.queryOrder("k")[0]].Log(hasLinger)) == 0 {
+				t.Error("no request lingered")
+			}
+		})
+	}
+}
+
+func TestOutageThatBeginsDuringLingeringIsReported(t *testing.T) {
+	inRelay(t, func(t *testing.T, r *relay) {
+		must(t, r.process(), relayKey)
+		r.settle()
+		start := time.Now()
+		time.AfterFunc(20*time.Millisecond, func() {
+			until := start.Add(time.Minute)
+			for _, s := range r.stores {
+				s.hungUntil.Store(&until)
+			}
+		})
+		if _, err := r.process().Acquire(t.Context(), relayKey, quorum.FailOnOutage()); !errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("Acquire = %v, want ErrNoQuorum", err)
+		}
+		within(t, "Acquire", time.Since(start), 0, 5*time.Second)
+		if n := r.lingeringRequests(); n == 0 || n > 3 {
+			t.Errorf("%d requests lingered, want one attempt", n)
+		}
+		time.Sleep(time.Minute) // the stores respond again before the Lockers are closed
+	})
+}
+
 func TestCanceledLingeringAcquireLeavesNoVote(t *testing.T) {
 	for name, releases := range map[string]bool{"the holder stays": false, "the holder releases": true} {
 		t.Run(name, func(t *testing.T) {
 			inRelay(t, func(t *testing.T, r *relay) {
 				holder := must(t, r.process(), relayKey)
 				r.settle()
-				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-				defer cancel()
+				ctx, canceled := cancelAfter(t, 20*time.Millisecond), time.Now().Add(20*time.Millisecond)
 				if releases {
 					time.AfterFunc(25*time.Millisecond, func() { _ = holder.Release(t.Context()) })
 				}
 				_, err := r.process().Acquire(ctx, relayKey)
-				deadline, _ := ctx.Deadline()
-				within(t, "returning after the cancellation", time.Since(deadline), 0, 50*time.Millisecond)
-				if !errors.Is(err, context.DeadlineExceeded) || r.lingeringRequests() == 0 {
+				within(t, "returning after the cancellation", time.Since(canceled), 0, 50*time.Millisecond)
+				if !errors.Is(err, context.Canceled) || r.lingeringRequests() == 0 {
 					t.Fatalf("Acquire = %v after %d lingering requests", err, r.lingeringRequests())
 				}
 				if !releases {
@@ -334,8 +398,7 @@ func TestCanceledAcquireIsNotGrantedAfterItReturns(t *testing.T) {
 		inBubble(t, 1, func(t *testing.T, b *bed) {
 			holder := must(t, b.locker(), "k")
 			b.setRoundTrip(roundTrip, 0)
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
+			ctx := cancelAfter(t, timeout)
 			start := time.Now()
 			if _, err := b.locker().Acquire(ctx, "k"); !errors.Is(err, quorum.ErrHeld) || len(b.spoil[0].Log(hasLinger)) == 0 {
 				t.Fatalf("Acquire = %v, want ErrHeld after a lingering request", err)
