@@ -38,7 +38,7 @@ func advice(err error) string {
 	case op != nil && op.Op == "once" && errors.Is(err, quorum.ErrUnsupported):
 		return "use stores that support lock values, or replace --once with --try -E 0 --min-hold 30s, choosing a duration longer than the clock skew"
 	case errors.Is(err, quorum.ErrHeld):
-		return "increase --wait, or use quorum force if the holder is stuck"
+		return "increase --wait, or use quorum force --token if the holder is stuck"
 	case code == exit.Mismatch && (op == nil || hasVotes): // without votes, the mismatch is not about the stores
 		return mismatchAdvice
 	}

@@ -14,10 +14,16 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
+// forceFlags are the flags of quorum force, except those that select stores.
+type forceFlags struct {
+	yes    bool
+	label  string
+	tokens []int64 // of the holders that may be evicted; empty means any holder
+}
+
 func newForce() *cobra.Command {
 	var stores storeFlags
-	var yes bool
-	var label string
+	var f forceFlags
 	cmd := &cobra.Command{
 		Use:   "force [flags] KEY",
 		Short: "Forcibly release a lock",
@@ -26,24 +32,30 @@ token and releasing it immediately.
 
 The holder notices only at its next renewal and may keep working until then, so use this
 only if it is dead or stuck. A resource that checks fencing tokens rejects the old holder
-after the next holder's first write.`,
+after the next holder's first write.
+
+With --token, force exits 75 if the lock has a holder that you did not name. Without --yes,
+it shows the holders and their tokens. The check and the eviction are separate requests, so
+a client that acquires the lock between them is still evicted. Readers can have the same
+token, which then names all of them.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return exit.Usagef("expected exactly one key: quorum force --yes KEY")
+				return exit.Usagef("expected exactly one key: quorum force KEY")
 			}
 			return checkKey(args[0])
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return force(cmd.Context(), &stores, args[0], label, yes, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return force(cmd.Context(), &stores, args[0], f, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	stores.Register(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that the holder may lose the lock")
-	cmd.Flags().StringVar(&label, "label", "", "identifies you to the holder; visible to all clients")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "confirm that the holder may lose the lock")
+	cmd.Flags().Int64SliceVar(&f.tokens, "token", nil, "evict only the holder with this `token`; repeatable")
+	cmd.Flags().StringVar(&f.label, "label", "", "identifies you to the holder; visible to all clients")
 	return cmd
 }
 
-func force(ctx context.Context, stores *storeFlags, key, label string, yes bool, stdout, stderr io.Writer) error {
+func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, stdout, stderr io.Writer) error {
 	signals := catchSignals()
 	s, err := openSession(ctx, stores, stderr)
 	if err != nil {
@@ -58,11 +70,23 @@ func force(ctx context.Context, stores *storeFlags, key, label string, yes bool,
 	if used := s.slots(ctx, key); used.Held > 0 {
 		message(stderr, "%s has %d slots, which must be released individually; specify a slot, such as %s#1", name, used.Count, name)
 	}
-	if !yes {
-		return exit.Usagef("%s is held by %s; force releases it even if the holder is still working; pass --yes to confirm", name, holders)
+	votes := holderVotes(status)
+	if !f.yes {
+		return exit.Usagef("%s is held by %s; force releases it even if the holder is still working; pass --yes%s to confirm", name, holders, tokenFlags(votes))
+	}
+	if len(f.tokens) > 0 {
+		switch {
+		case status.Verdict == quorum.VerdictFree: // forcing could only evict a new holder
+			return reportAlreadyFree(stdout, name)
+		case len(votes) == 0:
+			return s.explainUnknownHolder(ctx, key)
+		case !namesEveryOwner(f.tokens, votes):
+			return &exit.Error{Code: exit.Held, Err: fmt.Errorf("%s was not released, because it has a holder that --token does not name; "+
+				"it is now held by %s; run quorum force %s to see the tokens", name, holders, quote(name))}
+		}
 	}
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
-		return orNil(s.Force(ctx, key, quorum.Label(label), quorum.Wait(0)))
+		return orNil(s.Force(ctx, key, quorum.Label(f.label), quorum.Wait(0)))
 	})
 	if err != nil {
 		return err
@@ -72,11 +96,37 @@ func force(ctx context.Context, stores *storeFlags, key, label string, yes bool,
 	}
 	s.reportDegraded(ctx)
 	if status.Verdict == quorum.VerdictFree {
-		_, err = fmt.Fprintf(stdout, "%s was already free; run quorum list to see which locks are held\n", name)
-		return err
+		return reportAlreadyFree(stdout, name)
 	}
 	_, err = fmt.Fprintf(stdout, "%s is free (forced with token %d); it was held by %s\n", name, held.Token(), holders)
 	return err
+}
+
+func reportAlreadyFree(stdout io.Writer, name string) error {
+	_, err := fmt.Fprintf(stdout, "%s was already free; run quorum list to see which locks are held\n", name)
+	return err
+}
+
+// tokenFlags returns the flags that name the owners of votes, each preceded by a space.
+func tokenFlags(votes []quorum.Holder) (flags string) {
+	var tokens []int64
+	for _, h := range votes {
+		if !namesOwner(tokens, votes, h.Owner) {
+			tokens = append(tokens, h.Token)
+			flags += fmt.Sprintf(" --token %d", h.Token)
+		}
+	}
+	return flags
+}
+
+func namesEveryOwner(tokens []int64, votes []quorum.Holder) bool {
+	return !slices.ContainsFunc(votes, func(h quorum.Holder) bool { return !namesOwner(tokens, votes, h.Owner) })
+}
+
+// namesOwner reports whether any vote of owner has one of tokens. The stores may have recorded
+// different tokens for one owner.
+func namesOwner(tokens []int64, votes []quorum.Holder, owner string) bool {
+	return slices.ContainsFunc(votes, func(h quorum.Holder) bool { return h.Owner == owner && slices.Contains(tokens, h.Token) })
 }
 
 // heldBy lists the holders of a lock.

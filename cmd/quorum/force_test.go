@@ -26,6 +26,33 @@ func TestForceReleasesHeldLock(t *testing.T) {
 	}
 }
 
+func TestForceWithTokenEvictsOnlyThatHolder(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	first := acquire(t, set, "key")
+	stale := tokenOf(t, set, first)
+	run(t, set, "force", "key").expect(64).mentions("pass --yes --token " + stale + " to confirm")
+	run(t, set, "release", first).expect(0)
+	run(t, set, "force", "--yes", "--token", stale, "key").expect(0).output("already free")
+
+	second := acquire(t, set, "--label", "successor", "key")
+	run(t, set, "force", "--yes", "--token", stale, "key").expect(75).mentions("was not released", "successor")
+	run(t, set, "force", "--yes", "--token", tokenOf(t, set, second), "key").expect(0).output("key is free")
+	run(t, set, "release", second).expect(76)
+}
+
+func TestForceWithTokenTellsReadersFromAnEarlierWriter(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	writer := strings.TrimSpace(run(t, set, "run", "key", "--", "printenv", tokenVariable).expect(0).stdout.String())
+	readers := tokenOf(t, set, acquire(t, set, "--shared", "key"))
+	acquire(t, set, "--shared", "key") // receives the same token
+	run(t, set, "force", "key").expect(64).mentions("pass --yes --token " + readers + " to confirm")
+	run(t, set, "force", "--yes", "--token", writer, "key").expect(75)
+	run(t, set, "force", "--yes", "--token", readers, "key").expect(0)
+	run(t, set, "status", "key").expect(0)
+}
+
 func TestForceFiltersControlCharactersInTheKey(t *testing.T) {
 	set := stores(t)
 	for _, flag := range []string{"--yes", "--yes=false"} {

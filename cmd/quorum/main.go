@@ -73,7 +73,7 @@ func newRoot() *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(flagError)
 	root.SuggestionsMinimumDistance = 2
-	addGroup(root, "Locking", newRun(), newForce())
+	addGroup(root, "Locking", newRun(), newAcquire(), newRelease(), newHeld(), newForce())
 	addGroup(root, "Monitoring", newStatus(), newList(), newTop(), newUI(), newDoctor(), newCheck())
 	addGroup(root, "Administration", newInit(), newChange(), newConfig())
 	addGroup(root, "Simulation", demo.New(), simulate.New())

@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 )
 
-// runFlags are the flags of quorum run.
+// runFlags are the flags of quorum run. quorum acquire has some of them.
 type runFlags struct {
 	stores       storeFlags
 	wait         time.Duration
@@ -33,6 +33,7 @@ type runFlags struct {
 	fixedMargin  bool // margin was given on the command line
 	fixedGrace   bool // grace was given on the command line
 	minHold      time.Duration
+	maxHold      time.Duration // 0 means unlimited
 	label        string
 	conflictCode int
 	failOnOutage bool
@@ -45,6 +46,7 @@ type runFlags struct {
 	orderName    string
 	order        quorum.Order
 	log          string // the path of the event log
+	noCommand    bool   // as in quorum acquire, which has no use for margin and grace
 }
 
 func newRun() *cobra.Command {
@@ -121,23 +123,32 @@ func checkRunArguments(cmd *cobra.Command, args []string) error {
 
 // register adds the flags to quorum run, and to quorum hold, which it starts.
 func (r *runFlags) register(cmd *cobra.Command) {
-	r.stores.Register(cmd, "wait", "ttl", "min-hold", "label", "shared", "order", "fail-on-outage")
+	r.registerLocking(cmd, "min-hold")
+	f := cmd.Flags()
+	f.Lookup("ttl").Usage += "; at least --min-hold"
+	f.DurationVar(&r.maxHold, "max-hold", 0, "hold the lock for at most this long; COMMAND is stopped --margin earlier (default: no limit)")
+	f.DurationVar(&r.margin, "margin", 0, "stop COMMAND when only this much of the lease remains (default: a fifth of --ttl)")
+	f.DurationVar(&r.grace, "grace", 0, "time from SIGTERM to SIGKILL when the lock is lost (default: half of --margin)")
+	f.DurationVar(&r.minHold, "min-hold", 0, "keep the lock for at least this long, even if COMMAND exits sooner")
+	f.StringVar(&r.once, "once", "", "run until successful once, across all machines, per minute, hour, day, week, month or named tick")
+	f.BoolVar(&r.again, "again", false, "with --once, rerun a completed tick; a failure marks it incomplete")
+}
+
+// registerLocking adds the flags that quorum run shares with quorum acquire. The caller adds
+// --max-hold, whose default differs. settings are its further flags that default to a setting.
+func (r *runFlags) registerLocking(cmd *cobra.Command, settings ...string) {
+	r.stores.Register(cmd, append(settings, "wait", "ttl", "max-hold", "label", "shared", "order", "fail-on-outage")...)
 	r.stores.registerNext(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&r.wait, "wait", 0, "how long to wait for the lock; 0 tries once (default: no limit)")
 	f.BoolVar(&r.try, "try", false, "try once without waiting; same as --wait 0")
-	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the lock outlives a crashed holder; at least --min-hold")
-	f.DurationVar(&r.margin, "margin", 0, "stop COMMAND when only this much of the lease remains (default: a fifth of --ttl)")
-	f.DurationVar(&r.grace, "grace", 0, "time from SIGTERM to SIGKILL when the lock is lost (default: half of --margin)")
-	f.DurationVar(&r.minHold, "min-hold", 0, "keep the lock for at least this long, even if COMMAND exits sooner")
+	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the lock outlives a crashed holder")
 	f.StringVar(&r.label, "label", "", "description of the holder; visible to all clients")
 	f.IntVarP(&r.conflictCode, "conflict-exit-code", "E", exit.Held, "exit code if the lock is held, 0 to 255; 0 also suppresses the message")
 	f.BoolVar(&r.quiet, "quiet", false, "suppress messages about contention and degraded stores")
 	f.BoolVar(&r.shared, "shared", false, "acquire a shared (read) lock")
 	f.IntVar(&r.slots, "slots", 0, "maximum number of concurrent holders; must be the same for all clients of KEY (default: one)")
 	f.StringArrayVar(&r.also, "also", nil, "additional key to acquire, all or none; repeatable; --wait applies to each")
-	f.StringVar(&r.once, "once", "", "run until successful once, across all machines, per minute, hour, day, week, month or named tick")
-	f.BoolVar(&r.again, "again", false, "with --once, rerun a completed tick; a failure marks it incomplete")
 	f.StringVar(&r.log, "log", "", "append lock events to this file, for quorum check")
 	f.StringVar(&r.orderName, "order", "quorum-at-once", "order in which to query the stores: "+orderNames)
 	f.BoolVar(&r.failOnOutage, "fail-on-outage", false, "fail instead of waiting if no quorum is available")
@@ -198,6 +209,8 @@ func (r *runFlags) check(cmd *cobra.Command) (err error) {
 		return exit.Usagef("--shared and --slots are mutually exclusive")
 	case r.minHold < 0 || r.minHold > r.stores.MaxTTL:
 		return exit.Usagef("--min-hold %v: must be between 0 and --max-ttl (%v)", r.minHold, r.stores.MaxTTL)
+	case r.maxHold < 0:
+		return exit.Usagef("--max-hold %v: must not be negative", r.maxHold)
 	case changed("slots") && (r.slots < 1 || r.slots > 1000):
 		return exit.Usagef("--slots %d: must be between 1 and 1000", r.slots)
 	case r.conflictCode < 0 || r.conflictCode > 255:
@@ -223,7 +236,7 @@ func (r *runFlags) checkTiming() error {
 	switch {
 	case r.ttl > r.stores.MaxTTL:
 		return exit.Usagef("--ttl %v exceeds --max-ttl (%v); the lock is renewed automatically, so the TTL need not cover the job; "+
-			"use the max_hold setting to limit a job's duration, or --once to run it once per period; "+
+			"use --max-hold to limit a job's duration, or --once to run it once per period; "+
 			"a higher --max-ttl must be set on all clients and lengthens the quarantine of restarted stores", r.ttl, r.stores.MaxTTL)
 	case r.ttl <= 0:
 		return exit.Usagef("--ttl %v: must be positive and at most --max-ttl (%v)", r.ttl, r.stores.MaxTTL)
@@ -231,6 +244,8 @@ func (r *runFlags) checkTiming() error {
 		return exit.Usagef("--call-limit %v: must not exceed --ttl (%v)", r.stores.callLimit, r.ttl)
 	case r.ttl < r.minHold:
 		return exit.Usagef("--ttl %v: must be at least --min-hold (%v)", r.ttl, r.minHold)
+	case r.noCommand:
+		return nil
 	case r.margin > r.ttl/2:
 		return exit.Usagef("--margin %v is more than half of --ttl %v: the command would be stopped before a failed renewal could be retried", r.margin, r.ttl)
 	case r.grace < 0:

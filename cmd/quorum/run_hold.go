@@ -60,27 +60,10 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 			return err
 		}
 	}
-	options := r.lockerOptions()
-	if r.log != "" {
-		file, err := os.OpenFile(r.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-		if err != nil {
-			return exit.Usagef("--log: %v", err)
-		}
-		defer file.Close()
-		options = append(options, quorum.Log(slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))))
-	}
-	r.stores.ttl = r.ttl
-	s, err := openSession(ctx, &r.stores, stderr, options...)
+	s, watcher, err := r.open(ctx, stderr)
 	if err != nil {
 		return err
 	}
-	watcher, err := r.watchFiles(ctx, s)
-	if err != nil {
-		s.close(ctx)
-		return err
-	}
-	s.reporter.silent = r.expectsConflict() || (r.once != "" && !onTerminal()) // cron would send mail whenever another machine runs the job
-	s.reporter.waits = !r.waitLimited || r.wait > 0
 	result := r.holdWhileRunning(ctx, s, watcher, key, holder, signals)
 	s.closeLimit += r.minHold // Close keeps the lock until then
 	closed := make(chan struct{})
@@ -103,6 +86,32 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 	return nil
 }
 
+// open opens the stores and follows their configuration files. The caller must stop the watcher and
+// then close the session. The file of --log stays open until the process exits.
+func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileWatcher, error) {
+	options := r.lockerOptions()
+	if r.log != "" {
+		file, err := os.OpenFile(r.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+		if err != nil {
+			return nil, nil, exit.Usagef("--log: %v", err)
+		}
+		options = append(options, quorum.Log(slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))))
+	}
+	r.stores.ttl = r.ttl
+	s, err := openSession(ctx, &r.stores, stderr, options...)
+	if err != nil {
+		return nil, nil, err
+	}
+	watcher, err := r.watchFiles(ctx, s)
+	if err != nil {
+		s.close(ctx)
+		return nil, nil, err
+	}
+	s.reporter.silent = r.expectsConflict() || (r.once != "" && !onTerminal()) // cron would send mail whenever another machine runs the job
+	s.reporter.waits = !r.waitLimited || r.wait > 0
+	return s, watcher, nil
+}
+
 // expectsConflict reports whether the flags ask for silence when another process holds the lock.
 func (r *runFlags) expectsConflict() bool { return r.quiet || (r.conflictCode == 0 && r.waitLimited) }
 
@@ -118,22 +127,14 @@ func onTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, holder *job.Holder, signals <-chan os.Signal) error {
 	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
-		held, err := r.acquireChecked(ctx, s, key)
+		held, err := r.acquireFollowing(ctx, s, watcher, key)
 		once, _ = held.(*onceLock)
-		if err != nil {
-			watcher.stop() // the explanation of the error needs the sets to stay as they are
-		}
-		latest := watcher.latest.Load() // the files may have changed during the wait
-		s.set, s.next = latest.set, latest.next
 		return held, err
 	})
 	if once != nil {
 		defer once.abandon()
 	}
-	deadlock := (*deadlockError)(nil)
 	switch {
-	case errors.As(err, &deadlock):
-		return &exit.Error{Code: r.conflictCode, Err: deadlock}
 	case errors.Is(err, errTickCompleted):
 		if onTerminal() && !r.quiet {
 			message(s.reporter.stderr, "job %q has already completed tick %s; use --again to rerun it", key, r.once)
@@ -143,12 +144,8 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		return fmt.Errorf("tick %q predates the recorded history of %q and may have already completed; use --again to run it anyway", r.once, key)
 	case errors.Is(err, quorum.ErrHeld) && r.shouldReportMissedTick(ctx, s, key):
 		return &exit.Error{Code: r.conflictCode, Err: fmt.Errorf("tick %q has not completed: %w", r.once, err)}
-	case errors.Is(err, quorum.ErrHeld) && s.reporter.silent:
-		return exit.Silent(r.conflictCode) // expected contention must not make cron send mail
-	case errors.Is(err, quorum.ErrHeld):
-		return &exit.Error{Code: r.conflictCode, Err: err}
 	case err != nil:
-		return err
+		return r.withConflictCode(s, err)
 	}
 	limit := r.holdLimit()
 	timing := watcher.latest.Load().timing
@@ -205,6 +202,31 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 	return exit.Silent(result.Code)
 }
 
+// acquireFollowing is like acquireChecked, and then updates the sets of the session from the watcher.
+func (r *runFlags) acquireFollowing(ctx context.Context, s *session, watcher *fileWatcher, key string) (lock, error) {
+	held, err := r.acquireChecked(ctx, s, key)
+	if err != nil {
+		watcher.stop() // the explanation of the error needs the sets to stay as they are
+	}
+	latest := watcher.latest.Load() // the files may have changed during the wait
+	s.set, s.next = latest.set, latest.next
+	return held, err
+}
+
+// withConflictCode applies --conflict-exit-code and --quiet to the error of an acquisition.
+func (r *runFlags) withConflictCode(s *session, err error) error {
+	deadlock := (*deadlockError)(nil)
+	switch {
+	case errors.As(err, &deadlock):
+		return &exit.Error{Code: r.conflictCode, Err: deadlock}
+	case errors.Is(err, quorum.ErrHeld) && s.reporter.silent:
+		return exit.Silent(r.conflictCode) // expected contention must not make cron send mail
+	case errors.Is(err, quorum.ErrHeld):
+		return &exit.Error{Code: r.conflictCode, Err: err}
+	}
+	return err
+}
+
 // processList names the first few processes.
 func processList(processes []job.Process) string {
 	const shown = 5
@@ -220,7 +242,7 @@ func processList(processes []job.Process) string {
 
 // lockerOptions returns the options for the whole Locker.
 func (r *runFlags) lockerOptions() []quorum.Option {
-	options := []quorum.Option{quorum.AskOrder(r.order)}
+	options := []quorum.Option{quorum.AskOrder(r.order), quorum.MaxHold(r.maxHold)}
 	if r.label != "" {
 		options = append(options, quorum.Label(r.label))
 	}

@@ -85,16 +85,22 @@ func (s *session) nestedIn(key, mode string) bool {
 	return slices.ContainsFunc(s.modeEntries(key, mode), func(entry string) bool { return slices.Contains(held, entry) })
 }
 
-// stillEnclosed reports whether a store shows that an enclosing quorum run holds key. A background
-// process keeps heldVariable after that run has ended.
-func (s *session) stillEnclosed(ctx context.Context, key string) bool {
-	var pids []string
+// enclosingPIDs returns the processes that have acquired key for the enclosing runs. Early releases
+// do not record them.
+func (s *session) enclosingPIDs(key string) (pids []string) {
 	prefix := s.heldEntry(key, processEntry) + ":"
 	for entry := range strings.FieldsSeq(os.Getenv(heldVariable)) {
 		if pid, ok := strings.CutPrefix(entry, prefix); ok {
 			pids = append(pids, pid)
 		}
 	}
+	return pids
+}
+
+// stillEnclosed reports whether a store shows that an enclosing quorum run holds key. A background
+// process keeps heldVariable after that run has ended.
+func (s *session) stillEnclosed(ctx context.Context, key string) bool {
+	pids := s.enclosingPIDs(key)
 	return len(pids) > 0 && slices.ContainsFunc(s.holderLabels(ctx, key), func(label string) bool {
 		return slices.Contains(pids, display.LabelPID(label))
 	})
@@ -118,18 +124,68 @@ func (s *session) holderLabels(ctx context.Context, key string) (labels []string
 // enclosing quorum run.
 func (r *runFlags) acquireChecked(ctx context.Context, s *session, key string) (lock, error) {
 	mode, nested := r.mode(), false
+	var suspects []string // the keys that an enclosing run blocks, unless it has ended
 	for _, key := range append([]string{key}, r.also...) {
 		blockedByWriter := mode != modeSlot && s.nestedIn(key, modeExclusive)
 		blockedByReader := mode == modeExclusive && s.nestedIn(key, modeShared)
 		if blockedByWriter || blockedByReader {
-			return nil, &deadlockError{key: key}
+			suspects = append(suspects, key)
 		}
 		nested = nested || s.nestedIn(key, mode)
+	}
+	for len(suspects) > 0 {
+		var err error
+		if suspects, err = s.checkEnclosing(ctx, suspects, mode); err != nil {
+			return nil, err
+		}
+		if len(suspects) == 0 || r.waitLimited { // a limited wait cannot deadlock
+			break
+		}
+		attempt := *r
+		attempt.waitLimited, attempt.wait = true, 0
+		held, err := attempt.acquire(ctx, s.Locker, key)
+		if !r.waitsOut(err) {
+			return held, err
+		}
+		if errors.Is(err, quorum.ErrNoQuorum) {
+			s.reporter.once("waiting for %q: %s", key, nestedWaitReason(err))
+		}
+		if !pause(ctx, deadlockCheckInterval) {
+			return nil, err
+		}
 	}
 	if nested && (!r.waitLimited || r.wait > 0) {
 		return r.acquireNested(ctx, s, key)
 	}
 	return r.acquire(ctx, s.Locker, key)
+}
+
+// checkEnclosing returns a [*deadlockError] if the stores show that an enclosing quorum run holds one
+// of keys in a way that excludes mode. Otherwise it returns the keys whose holder is unknown.
+func (s *session) checkEnclosing(ctx context.Context, keys []string, mode string) (unknown []string, err error) {
+	for _, key := range keys {
+		status, err := s.Inspect(writeprobe.Skip(ctx), key)
+		if err != nil {
+			return nil, err
+		}
+		pids := s.enclosingPIDs(key)
+		blocks := func(h quorum.Holder) bool {
+			mayEnclose := len(pids) == 0 || slices.Contains(pids, display.LabelPID(h.Label))
+			return mayEnclose && (mode == modeExclusive || h.Mode == quorum.ModeExclusive)
+		}
+		if slices.ContainsFunc(holderVotes(status), blocks) {
+			return nil, &deadlockError{key: key}
+		}
+		if status.Verdict == quorum.VerdictUnknown {
+			unknown = append(unknown, key)
+		}
+	}
+	return unknown, nil
+}
+
+// waitsOut reports whether the flags ask for another attempt after err, if there is time left.
+func (r *runFlags) waitsOut(err error) bool {
+	return errors.Is(err, quorum.ErrHeld) || (!r.failOnOutage && errors.Is(err, quorum.ErrNoQuorum))
 }
 
 // acquireNested acquires a shared lock inside a shared lock, or a slot inside a slot. It waits in
@@ -144,9 +200,7 @@ func (r *runFlags) acquireNested(ctx context.Context, s *session, key string) (l
 		next := time.Now().Add(round.wait)
 		held, err := round.acquire(ctx, s.Locker, key)
 		contended := errors.Is(err, quorum.ErrHeld)
-		waitsOutOutage := !r.failOnOutage && errors.Is(err, quorum.ErrNoQuorum)
-		mayRetry := contended || waitsOutOutage
-		if ctx.Err() != nil || !mayRetry {
+		if ctx.Err() != nil || !r.waitsOut(err) {
 			return held, err
 		}
 		var deadlock error

@@ -100,9 +100,22 @@ func TestNestedRunWaitsForUnrelatedHolders(t *testing.T) {
 	}
 }
 
+func TestDaemonTakesTheLockUnderWhichItWasStarted(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][2]string{{"--shared=false", "--shared=false"}, {"--shared=false", "--shared"}, {"--shared", "--shared=false"}} {
+		set := stores(t)
+		held := run(t, set, "run", c[0], "key", "--", "printenv", heldVariable).expect(0).stdout.String()
+		awaitFree(t, set, "key")
+		env := []string{heldVariable + "=" + held}
+		runWith(t, env, set, "run", c[1], "key", "--", "echo", "ran").expect(0).output("ran")
+		runWith(t, env, set, "run", c[1], "--try", "-E", "0", "key", "--", "echo", "ran").expect(0).output("ran")
+		runWith(t, env, set, "run", "--shared", "key", "--", binary, "run", "--shared", "key", "--", "true").expect(0)
+	}
+}
+
 // A background process keeps the environment of a quorum run that has ended.
 func TestRunWaitsOnceTheEnclosingRunHasEnded(t *testing.T) {
-	for flag, otherFlags := range map[string][]string{"--shared": nil, "--slots=1": {"--slots=1"}} {
+	for flag, otherFlags := range map[string][]string{"--shared=false": nil, "--shared": nil, "--slots=1": {"--slots=1"}} {
 		t.Run(flag, func(t *testing.T) {
 			set := stores(t)
 			held := run(t, set, "run", flag, "key", "--", "printenv", heldVariable).expect(0).stdout.String()

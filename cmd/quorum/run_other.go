@@ -10,18 +10,24 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 )
 
-// newRun returns a stub that reports the platform as unsupported. Stopping a process tree in time
-// requires Unix signals.
-func newRun() *cobra.Command {
+// Stopping a process tree in time requires Unix signals, and a background process requires sessions.
+
+func newRun() *cobra.Command     { return unsupported("run", "Run a command while holding a lock") }
+func newAcquire() *cobra.Command { return unsupported("acquire", "Acquire a lock for several steps") }
+func newRelease() *cobra.Command { return unsupported("release", "Release the lock of a handle") }
+func newHeld() *cobra.Command    { return unsupported("held", "Check the lock of a handle") }
+
+// unsupported returns a subcommand that reports the platform as unsupported.
+func unsupported(name, short string) *cobra.Command {
 	return &cobra.Command{
-		Use:                "run",
-		Short:              "Run a command while holding a lock (not supported on " + runtime.GOOS + ")",
+		Use:                name,
+		Short:              short + " (not supported on " + runtime.GOOS + ")",
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return exit.Usagef("quorum run is not supported on %s", runtime.GOOS)
+			return exit.Usagef("quorum %s is not supported on %s", name, runtime.GOOS)
 		},
 	}
 }
 
-// jobCommands returns no subcommands, because only run needs them.
+// jobCommands returns no subcommands, because only run and acquire need them.
 func jobCommands() []*cobra.Command { return nil }

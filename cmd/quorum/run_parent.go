@@ -12,10 +12,10 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 )
 
-// jobCommands returns the hidden subcommands that quorum run starts. See package job.
+// jobCommands returns the hidden subcommands that quorum run and quorum acquire start. See package job.
 func jobCommands() []*cobra.Command {
 	parent := &cobra.Command{Use: parentCommand, Hidden: true, Args: cobra.ExactArgs(1), RunE: runParent}
-	return []*cobra.Command{parent, newHold()}
+	return []*cobra.Command{parent, newHold(), newRenew()}
 }
 
 const parentCommand = "supervise"

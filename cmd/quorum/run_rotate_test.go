@@ -82,7 +82,7 @@ func TestNestedRunRecognizesItsLockAfterRotation(t *testing.T) {
 	if held := run(t, old, "run", "key", "--", "printenv", heldVariable).expect(0).stdout.String(); !slices.Contains(strings.Fields(held), released) {
 		t.Errorf("%s = %s, want it to contain %s", heldVariable, held, released)
 	}
-	run(t, old, "run", "other", "--", "env", heldVariable+"="+released, binary, "run", "key", "--", "true").
+	run(t, old, "run", "key", "--", "env", heldVariable+"="+released, binary, "run", "key", "--", "true").
 		expect(exit.Held).mentions("held by an enclosing quorum run")
 }
 

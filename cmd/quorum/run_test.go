@@ -270,7 +270,7 @@ func TestArgumentsAfterDashesAreNotParsed(t *testing.T) {
 }
 
 func TestRunExplainsATTLAboveMaxTTL(t *testing.T) {
-	run(t, stores(t), "run", "--ttl", "24h", "job", "--", "true").expect(exit.Usage).mentions("renewed automatically", "max_hold", "--once", "quarantine")
+	run(t, stores(t), "run", "--ttl", "24h", "job", "--", "true").expect(exit.Usage).mentions("renewed automatically", "--max-hold", "--once", "quarantine")
 }
 
 func TestRunUsesTheDefaultPathInAnEmptyEnvironment(t *testing.T) {

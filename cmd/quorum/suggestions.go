@@ -25,8 +25,8 @@ var flagEquivalents = map[string]string{
 
 // commandEquivalents maps commonly guessed subcommands to their equivalents.
 var commandEquivalents = map[string]string{
-	"ls": "list", "show": "status", "unlock": "force", "release": "force", "break": "force",
-	"lock": "run", "acquire": "run", "exec": "run", "setup": "init",
+	"ls": "list", "show": "status", "unlock": "release", "break": "force",
+	"lock": "run", "exec": "run", "setup": "init",
 }
 
 // unknownFlag matches pflag's errors. pflag parses a long name with a single dash as a sequence of

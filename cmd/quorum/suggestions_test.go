@@ -55,7 +55,7 @@ func TestUsageErrorsSuggestEquivalentFlags(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"ls": "use quorum list", "unlock": "use quorum force", "stauts": "use quorum status", "dance": "see quorum --help",
+		"ls": "use quorum list", "unlock": "use quorum release", "stauts": "use quorum status", "dance": "see quorum --help",
 	} {
 		if got := run(t, "", name).expect(exit.Usage).stderr.String(); !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", name, got, want)

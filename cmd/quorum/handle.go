@@ -1,0 +1,101 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+// handle identifies the leases of one quorum acquire. It contains their owner IDs, so no message may
+// show it.
+//
+// Its text is one shell word of fields that are separated by dots: the fencing token, each marshaled
+// lease in base64, and a checksum. Later releases must be able to read it.
+type handle struct {
+	token  int64
+	leases []marshaledLease
+}
+
+// marshaledLease is a result of [quorum.Lease.Marshal], whose fields are a stored format.
+type marshaledLease struct {
+	data  []byte
+	key   string
+	owner string // as in [quorum.Holder]
+}
+
+func (h handle) encode() string {
+	text := strconv.FormatInt(h.token, 10)
+	for _, lease := range h.leases {
+		text += "." + base64.RawURLEncoding.EncodeToString(lease.data)
+	}
+	return withChecksum(text)
+}
+
+func withChecksum(text string) string {
+	return fmt.Sprintf("%s.%08x", text, crc32.ChecksumIEEE([]byte(text)))
+}
+
+// parseHandle ignores the whitespace and quotation marks that files and variables may add.
+func parseHandle(text string) (h handle, err error) {
+	text = strings.Trim(text, " \t\r\n\ufeff\"'")
+	if text == "" {
+		return h, exit.Usagef("the handle is empty; check for an unset shell variable or a failed quorum acquire")
+	}
+	invalid := exit.Usagef("the argument is not a complete handle; pass the output of quorum acquire, not the key")
+	fields := strings.Split(text, ".")
+	last := len(fields) - 1
+	if last < 2 || withChecksum(strings.Join(fields[:last], ".")) != text {
+		return h, invalid
+	}
+	if h.token, err = strconv.ParseInt(fields[0], 10, 64); err != nil {
+		return h, invalid
+	}
+	for _, field := range fields[1:last] {
+		data, err := base64.RawURLEncoding.DecodeString(field)
+		if err != nil {
+			return h, invalid
+		}
+		lease, ok := parseLease(data)
+		if !ok {
+			return h, invalid
+		}
+		h.leases = append(h.leases, lease)
+	}
+	return h, nil
+}
+
+func parseLease(data []byte) (lease marshaledLease, ok bool) {
+	var fields struct{ Key, Owner string }
+	var owner quorum.Owner
+	if json.Unmarshal(data, &fields) != nil || len(fields.Owner) != hex.EncodedLen(len(owner.ID)) {
+		return lease, false
+	}
+	_, err := hex.Decode(owner.ID[:], []byte(fields.Owner))
+	return marshaledLease{data, fields.Key, owner.Digest()}, err == nil
+}
+
+// withToken returns the data of the lease after a renewal has raised its votes to token. The result
+// has no checksums, which the format permits.
+func (l marshaledLease) withToken(token int64) ([]byte, error) {
+	var fields map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(l.data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&fields); err != nil {
+		return nil, err
+	}
+	fields["Token"] = token
+	for _, name := range []string{"Given", "Sum", "LastWrite", "FullSum"} {
+		delete(fields, name)
+	}
+	return json.Marshal(fields)
+}
