@@ -255,6 +255,9 @@ func (q *Quorum) hedgeAfter(i int) time.Duration {
 // wait the full call timeout throughout an outage. A store that is merely slow gets the full
 // timeout, because all stores are slow under overload, and early retries would prolong it.
 func (q *Quorum) giveUpAfter(i int) time.Duration {
+	if q.lengthened() {
+		return q.cfg.CallLimit + q.acquireLimit() // the request may have to wait for a rollback (I1)
+	}
 	if q.members[i].failing {
 		return min(max(10*q.hedgeAfter(i), hedgeNew), q.cfg.CallLimit)
 	}

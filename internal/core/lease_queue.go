@@ -39,6 +39,8 @@ type queuePlace struct {
 const (
 	claimMin           = 100 * time.Millisecond // minimum duration of a turn
 	claimRoundTrips    = 10                     // minimum duration of a turn, in round trips
+	keepMin            = time.Second            // minimum lifetime of an entry, so that it outlasts a short pause of its process
+	keepRoundTrips     = 4                      // minimum lifetime of an entry, in round trips
 	aheadCheck         = time.Second            // interval at which a waiter checks that those ahead of it are alive
 	loneTurnRoundTrips = 2                      // round trips without a quorum of turns after which a notification is presumed lost
 )
@@ -57,14 +59,25 @@ func (l *Lease) claim() time.Duration {
 	return max(min(max(claimMin, claimRoundTrips*l.roundTrip()), l.cfg.Request.TTL/4), 1)
 }
 
+// keep returns how long the lease's queue entries last without a request. A store notices a crashed
+// waiter when it misses its turn, but a writer gets no turn while readers hold the key, and blocks
+// new readers until its entry expires. That entry therefore leaves them a quarter of the TTL to notice
+// the expiry. A live writer refreshes it in time (see pollIn), and keeps its ticket even if it does not.
+func (l *Lease) keep() time.Duration {
+	if l.cfg.Request.Mode == Shared {
+		return KeepMax
+	}
+	return min(max(l.cfg.Request.TTL/4*3, keepMin, keepRoundTrips*l.roundTrip()), KeepMax)
+}
+
 // refreshEntry sets the entry and turn durations for subsequent requests.
 func (l *Lease) refreshEntry(now clock.Instant) {
 	if !l.cfg.Queues {
 		return
 	}
-	l.q.entry.keep, l.q.entry.claim = KeepMax, l.claim()
+	l.q.entry.keep, l.q.entry.claim = l.keep(), l.claim()
 	if l.waitUntil != Never {
-		l.q.entry.keep = min(KeepMax, max(l.waitUntil.Sub(now), 0)+time.Second) // until the entry is released
+		l.q.entry.keep = min(l.q.entry.keep, max(l.waitUntil.Sub(now), 0)+time.Second) // until the entry is released
 	}
 }
 
@@ -88,6 +101,7 @@ func (l *Lease) requeue(now clock.Instant) {
 	}
 	w.watchChanged = 0
 	l.refreshEntry(now)
+	l.adjustLimit(now)
 	l.q.Yield(now)
 }
 
@@ -202,6 +216,7 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	}
 	l.checkFutile(now)
 	l.refreshEntry(now)
+	l.adjustLimit(now)
 	if now >= w.nextAttemptAt {
 		w.nextAttemptAt = -Never
 	}

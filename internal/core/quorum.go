@@ -103,7 +103,7 @@ type Quorum struct {
 	lingers           bool  // with turnsOnly: the requests precede our turn, and wait for it in the stores
 	recentlyContended bool  // the key was recently contended
 	lateRequest       bool  // a request for a new vote of this attempt may still arrive
-	failedRounds      uint8 // consecutive failed rounds before the current one; see extendLimit
+	failedRounds      uint8 // consecutive failed rounds before the current one; see extendLimit and, before the lock is held, acquireLimit
 
 	previous Previous // how the previous lease ended
 
@@ -192,7 +192,12 @@ func (q *Quorum) Next() clock.Instant {
 }
 
 // deadline returns the deadline of the whole attempt.
-func (q *Quorum) deadline() clock.Instant { return q.start.Add(q.cfg.AttemptTimeout) }
+func (q *Quorum) deadline() clock.Instant {
+	if q.lengthened() {
+		return q.start.Add(q.cfg.AttemptTimeout / 2) // the lease needs the other half to be renewed on such stores
+	}
+	return q.start.Add(q.cfg.AttemptTimeout)
+}
 
 // Begin starts the next attempt, without waiting for the rollback of the last one: the
 // new request replaces a release that was not sent yet.
@@ -352,15 +357,18 @@ func (q *Quorum) flush(now clock.Instant, i int) {
 // store counts as slow, so that another is queried. kind applies only to an Acquire; other verbs pass New.
 func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt uint32, floor int64) {
 	m := &q.members[i]
-	limit := q.cfg.CallLimit
+	limit := q.acquireLimit()
 	if verb == Release {
-		limit = min(limit, max(m.releaseUntil.Sub(now), time.Millisecond))
+		limit = min(q.limitAfterSlowGrant(m), max(m.releaseUntil.Sub(now), time.Millisecond))
 	} else if q.phase == PhaseAcquiring {
 		// The timeout is capped at the attempt's remaining time.
 		limit = max(min(limit, q.deadline().Sub(now)), 0)
 		m.giveUpAt = min(m.giveUpAt, now.Add(limit))
 	} else if verb == Extend && m.want != wantRepeat {
 		limit = q.extendLimit(now)
+		if q.round.n == 1 { // a slow acquisition leaves too little time to fail a few rounds first
+			limit = max(limit, min(q.limitAfterSlowGrant(m), q.until.Sub(now)/2))
+		}
 	}
 	q.seq++
 	m.busy, m.timedOut = true, false
@@ -370,7 +378,7 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 	}
 	m.slow, m.hedgeAt = m.distant, now.Add(min(delay, limit))
 	m.call = call{seq: q.seq, verb: verb, kind: kind, attempt: attempt, round: q.round.n, floor: floor, sent: now, limit: now.Add(limit)}
-	if limit > q.cfg.CallLimit { // a long Extend, during which failed calls are repeated; see repeatAt
+	if limit > q.cfg.CallLimit && !q.lengthened() { // a long Extend, during which failed calls are repeated; see repeatAt
 		m.giveUpAt = now.Add(q.cfg.CallLimit)
 	}
 	if verb == Acquire {

@@ -1,0 +1,83 @@
+package core
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
+
+// This file lengthens the timeout of an acquisition that keeps retrying, so that it succeeds on stores
+// that need more than CallLimit. Validity is counted from the start of the attempt (I7), so a longer
+// timeout does not affect safety. The first calls have the usual timeout, and so report an outage.
+
+// limitDoublings holds how often CallLimit is doubled after each number of timeouts, and repeats. If the
+// longest timeout does not help, the stores probably hang. A call on a dead connection blocks the next
+// one (I1), so most calls then have the usual timeout, with which they notice a recovery sooner.
+var limitDoublings = [...]uint8{0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
+
+// lag is what a waiting lease knows about stores that do not respond within CallLimit.
+type lag struct {
+	afterSeq uint32 // the last call that was sent before step changed
+	stores   Set    // their last call failed, or took longer than CallLimit
+	step     uint8  // index into limitDoublings
+	timedOut bool   // a call of this step has timed out
+}
+
+// noteLag records how long store i took for a call of an acquisition.
+func (l *Lease) noteLag(now clock.Instant, i int, c call, a Response) {
+	acquiring := l.stage == StageWaiting || l.stage == StageAcquiring
+	if !acquiring || l.once || l.cfg.FailOnOutage {
+		return
+	}
+	took, limit := now.Sub(c.sent), c.limit.Sub(c.sent)
+	// A store's client may give up shortly before the timeout, or ignore it.
+	timedOut := took > limit || (a.Outcome.failed() && took >= limit/4*3)
+	// A release or the offer of a turn may need fewer round trips than a vote.
+	provesPrompt := c.verb != Release && a.Outcome != Ready
+	switch {
+	case a.Outcome.failed() || took > l.cfg.CallLimit:
+		l.lag.stores = l.lag.stores.With(i)
+	case provesPrompt:
+		l.lag.stores = l.lag.stores.Without(i)
+	}
+	hadCurrentLimit := c.seq > l.lag.afterSeq && limit >= l.q.acquireLimit() // a rollback or the end of an attempt has less
+	l.lag.timedOut = l.lag.timedOut || (timedOut && hadCurrentLimit)
+}
+
+// adjustLimit chooses the timeout of subsequent calls. It must not be called during an attempt.
+func (l *Lease) adjustLimit(now clock.Instant) {
+	promptQuorum := l.cfg.Rule.Met(Full(len(l.q.members)) &^ l.lag.stores)
+	switch {
+	case promptQuorum:
+		l.lag.step = 0
+		l.q.restoreCallLimit(now)
+	case l.lag.timedOut:
+		l.lag.step = (l.lag.step + 1) % uint8(len(limitDoublings))
+		l.lag.afterSeq = l.q.seq
+		l.q.failedRounds = limitDoublings[l.lag.step]
+	}
+	l.lag.timedOut = false
+}
+
+// acquireLimit returns the timeout of a request for a vote or for a place in a queue. It does not grow
+// beyond a third of the TTL, because the lease could not be renewed on slower stores.
+func (q *Quorum) acquireLimit() time.Duration {
+	limit := q.cfg.CallLimit
+	if q.round.n > 0 { // failedRounds concerns renewals
+		return limit
+	}
+	return max(limit, min(limit<<q.failedRounds, q.ttl/3))
+}
+
+// lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.
+func (q *Quorum) lengthened() bool { return q.acquireLimit() > q.cfg.CallLimit }
+
+// limitAfterSlowGrant returns CallLimit, or twice the duration of the store's last call if that granted
+// the lease's vote only after CallLimit. Otherwise such a lease could not be released.
+func (q *Quorum) limitAfterSlowGrant(m *member) time.Duration {
+	acquired := q.phase == PhaseHeld || q.phase == PhaseReleasing
+	if acquired && m.outcome == Granted && m.took > q.cfg.CallLimit {
+		return 2 * m.took
+	}
+	return q.cfg.CallLimit
+}
