@@ -106,6 +106,32 @@ var concurrentChecks = []check{
 			c.failf("no owner was granted the key")
 		}
 	}},
+	{"concurrent/readers that release together have not expired", "the next holder would recover from a crash that did not happen", func(c *checker) {
+		c.needShares()
+		c.free() // the first release of a key may differ from later ones
+		for range 3 {
+			readers := []quorum.Owner{owner(), owner()}
+			for _, o := range readers {
+				c.acquire(o, shared)
+			}
+			for _, a := range c.concurrently(func(i int) (r response) {
+				if i < len(readers) {
+					r.err = c.tryRelease(readers[i])
+				}
+				return r
+			}) {
+				if a.err != nil {
+					c.fatalf("a reader's Release = %v", a.err)
+				}
+			}
+			writer := owner()
+			if g := c.acquire(writer); g.Previous == quorum.PreviousExpired {
+				// This is not a failure, because it is safe and released stores must keep passing the suite.
+				c.skip("the store should be corrected: Previous = expired after all readers have released, want released or unknown")
+			}
+			c.release(writer)
+		}
+	}},
 	{"concurrent/keys are independent", "requests for one key would interfere with another key", func(c *checker) {
 		for i, a := range c.concurrently(func(i int) response {
 			o, k := owner(), key(fmt.Sprintf("%s %d", c.key, i))

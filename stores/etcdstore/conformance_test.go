@@ -35,6 +35,11 @@ func conform(t *testing.T, clients func() *clientv3.Client) {
 	first, second := clients(), clients()
 	storetest.Run(t, storetest.Factory{
 		New: func(t *testing.T) quorum.Store {
+			t.Cleanup(func() {
+				if t.Skipped() && strings.Contains(t.Name(), "readers_that_release_together") {
+					t.Error("the suite only recommends this rule, but the etcd store must follow it")
+				}
+			})
 			prefix := fmt.Sprintf("check-%d", n.Add(1))
 			s := store(t, first, etcdstore.Prefix(prefix))
 			prefixes.Store(s, prefix)

@@ -2,6 +2,7 @@ package etcdstore
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -134,11 +135,21 @@ func (p *plan) planVotes() {
 			p.deletes = append(p.deletes, leaf)
 		}
 	}
-	c := counter{n.Counter, n.Writer, n.Last, len(n.Votes) > 0}
+	c := p.counter(len(n.Votes) > 0)
 	touchesVotes := p.grantsVote() || len(p.deletes) > 0
 	if text := c.format(); n.Known && touchesVotes && text != p.before.entries[countLeaf].text {
 		p.count = text
 	}
+}
+
+// counter returns the counter after the decision. held is whether any vote remains.
+func (p *plan) counter(held bool) counter {
+	return counter{p.state.Counter, p.state.Writer, p.state.Last, held}
+}
+
+// releasesReader reports whether the plan releases the owner's shared vote of a lock that has a counter.
+func (p *plan) releasesReader() bool {
+	return p.req.Verb == core.Release && p.state.Known && slices.Contains(p.deletes, voteLeafOf(p.req.Owner.ID, core.Shared))
 }
 
 // planMarks determines which tombstones and forced takeovers to write.

@@ -111,7 +111,9 @@ func (s *Store) writes(p *plan, leases planLeases) []clientv3.Op {
 	if p.writesVote {
 		put(lockPrefix+p.leaf, formatVote(*p.vote, p.seconds), leases.vote.id)
 	}
-	if p.count != "" {
+	if p.releasesReader() {
+		all = append(all, s.countAfterReader(p))
+	} else if p.count != "" {
 		put(lockPrefix+countLeaf, p.count, clientv3.NoLease)
 	}
 	switch {
@@ -135,6 +137,26 @@ func (s *Store) writes(p *plan, leases planLeases) []clientv3.Op {
 		put(lockPrefix+mark.leaf, mark.text, leases.marks.id)
 	}
 	return nest(all)
+}
+
+// countAfterReader returns the operation that updates the counter when a reader releases. Readers
+// come and go without conflicting with each other, so only the server can tell whether this one is
+// the last. A counter that still marked the lock as held would report the release as an expiry.
+func (s *Store) countAfterReader(p *plan) clientv3.Op {
+	lockPrefix := s.lockPrefix(p.req.Key)
+	write := func(held bool) []clientv3.Op {
+		text := p.counter(held).format()
+		if text == p.before.entries[countLeaf].text { // a write would make concurrent requests start over
+			return nil
+		}
+		return []clientv3.Op{clientv3.OpPut(lockPrefix+countLeaf, text)}
+	}
+	readers, own := lockPrefix+readLeaf, lockPrefix+voteLeafOf(p.req.Owner.ID, core.Shared)
+	noOtherReader := []clientv3.Cmp{
+		unchanged(readers, 0).WithRange(own),
+		unchanged(own+"\x00", 0).WithRange(clientv3.GetPrefixRangeEnd(readers)),
+	}
+	return txn{compares: noOtherReader, then: write(false), otherwise: write(true)}.op()
 }
 
 // recordText returns the record that the plan writes.
