@@ -90,7 +90,7 @@ var mutantCases = []mutantCase{
 	{name: "a queued waiter keeps its votes", bugs: core.BugNoYield, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
 	{name: "each store assigns a different ticket", bugs: core.BugOwnTickets, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
 	{name: "a waiter yields its votes without starting a new attempt", bugs: core.BugYieldsInPlace, checkers: []Checker{Exclusion, Sharing, Remaining}, base: with(contendedConfig(100_000), enableQueues)},
-	{name: "an unused turn never expires", mutant: TurnsNeverEnd, checkers: []Checker{Starved}, base: dyingWaitersConfig()},
+	{name: "an unused turn never expires", mutant: TurnsNeverEnd, checkers: []Checker{Starved}, base: dyingReadersConfig()},
 	{name: "an older waiter cannot displace the head of the queue", mutant: QueueHeadNotReplaced, checkers: []Checker{Starved}, base: queueConfig(core.AllAtOnce), steady: true},
 	{name: "a forced acquisition keeps the other votes", mutant: ForceKeepsVotes, checkers: []Checker{Exclusion, Sharing}, base: forceConfig()},
 	{name: "a duplicate server is counted twice", mutant: TwinsUndetected, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: contendedConfig(0, Twins, Partition)},
@@ -180,4 +180,20 @@ func (m *mutantCase) after(seeds int) string {
 		return "1 seed"
 	}
 	return fmt.Sprintf("%d seeds", seeds)
+}
+
+// dyingReadersConfig adds readers to dyingWaitersConfig. Their entries outlast the TTL, so only the
+// end of a turn removes them in time.
+func dyingReadersConfig() Config {
+	c := dyingWaitersConfig()
+	c.Work.Shared = 500_000
+	return c
+}
+
+func TestDeadReadersDoNotStarveWaiters(t *testing.T) {
+	for seed := range uint64(10) {
+		if r := RunSeed(seed, dyingReadersConfig()); len(r.Violations) > 0 {
+			t.Fatalf("seed %d: %v\n%v", seed, r.Violations[0], r.Plan)
+		}
+	}
 }
