@@ -235,15 +235,19 @@ func storeFindings(words view.Wording, set *quorum.Status, status quorum.StoreSt
 	if status.ProbeErr != nil {
 		add(warning, "cannot test whether the store accepts writes: %s", view.RootCause(status.Name, status.ProbeErr))
 	}
+	var hints []string
+	if hinter, ok := quorum.As[interface{ Hints() []string }](store); ok {
+		hints = hinter.Hints()
+	}
 	if adviser, ok := quorum.As[quorum.Adviser](store); ok {
 		for _, text := range adviser.Advice() {
-			add(warning, "%s", text)
+			if !slices.Contains(hints, text) { // a hint does not change the exit code
+				add(warning, "%s", text)
+			}
 		}
 	}
-	if hinter, ok := quorum.As[interface{ Hints() []string }](store); ok {
-		for _, text := range hinter.Hints() {
-			all = append(all, hintFinding(status.Name, text))
-		}
+	for _, text := range hints {
+		all = append(all, hintFinding(status.Name, text))
 	}
 	if status.Err == nil && listed != nil {
 		text := "cannot list keys, so quorum list may be incomplete: " + view.RootCause(status.Name, listed)

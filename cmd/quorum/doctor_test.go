@@ -51,10 +51,12 @@ func TestDoctorOnlyHintsAtFastHandover(t *testing.T) {
 	}
 }
 
-// hinting is a store that has a hint.
+// hinting is a store that has a hint, which it also gives as advice for the log.
 type hinting struct{ quorum.Store }
 
 func (hinting) Hints() []string { return []string{"install a function"} }
+
+func (h hinting) Advice() []string { return h.Hints() }
 
 func TestDoctorDoesNotFailForAStoresHints(t *testing.T) {
 	found := storeFindings(view.Terminal{}, &quorum.Status{}, quorum.StoreStatus{Name: "a"}, hinting{memstore.New("a")}, nil, nil)

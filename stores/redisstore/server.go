@@ -160,12 +160,12 @@ func (s *Store) Advice() []string {
 		all = append(all, "the client ignores context deadlines, so an unresponsive server blocks a request until "+
 			"ReadTimeout; set ContextTimeoutEnabled")
 	}
-	return append(all, s.ToleratedAdvice()...)
+	return append(all, s.Hints()...)
 }
 
-// ToleratedAdvice returns the part of [Store.Advice] that quorum doctor shows without failing,
+// Hints returns the part of [Store.Advice] that quorum doctor shows without failing,
 // because earlier releases accepted such a deployment.
-func (s *Store) ToleratedAdvice() []string {
+func (s *Store) Hints() []string {
 	if info := s.server.Load(); info != nil && !info.embedded && isZeroRunID(info.runID) {
 		return []string{zeroRunIDAdvice}
 	}

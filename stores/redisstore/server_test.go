@@ -103,8 +103,8 @@ func TestZeroRunIDPreventsInitButNotContinuedUse(t *testing.T) {
 	used := store(t, c)
 	mustAcquire(t, used, request("k", owner()))
 	wantAdvice(t, used, "all zeros")
-	if tolerated := used.ToleratedAdvice(); len(tolerated) != 1 || !contains(tolerated[0], "all zeros") {
-		t.Errorf("ToleratedAdvice = %q, want the warning about the run ID", tolerated)
+	if tolerated := used.Hints(); len(tolerated) != 1 || !contains(tolerated[0], "all zeros") {
+		t.Errorf("Hints = %q, want the warning about the run ID", tolerated)
 	}
 }
 
