@@ -29,7 +29,7 @@ Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by journa
 Use - for standard input.
 
 The result is inconclusive if a non-empty file has no readable lock events, or if a
-holder's log ends too early to show whether it overlapped with the next holder.
+holder's log lacks the records that show whether it overlapped with the next holder.
 
 Exit codes:
   0    no violation
@@ -96,7 +96,7 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 		return exit.Silent(exit.Outage)
 	}
 	printFindings(stdout, v.Findings, v.MoreFindings, "")
-	printFindings(stdout, v.Unclear, v.MoreUnclear, "inconclusive, because no later record shows that the first holder was still running:\n")
+	printFindings(stdout, v.Unclear, v.MoreUnclear, "inconclusive, because no later record shows that the first holder still had the lock:\n")
 	if v.Close > 0 {
 		fmt.Fprintf(stdout, "%s of up to %v ignored as within the clock skew of %v (--skew)\n",
 			count(v.Close, "overlap"), v.Longest.Round(time.Microsecond), skew)

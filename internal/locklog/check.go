@@ -17,8 +17,8 @@ type Verdict struct {
 	// Findings are certain violations, most severe first: concurrent holders or a fencing token
 	// that is too low. Only the most severe is reported for each pair of leases.
 	Findings []Finding
-	// Unclear lists overlaps in which the first holder may already have exited, because no later
-	// line shows it running.
+	// Unclear lists overlaps in which the first holder may already have exited or lost the lock,
+	// because no later line shows it holding the lock.
 	Unclear []Finding
 	// MoreFindings and MoreUnclear count the cases that did not fit in those lists.
 	MoreFindings, MoreUnclear int64

@@ -52,6 +52,13 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"killed", line(0, got, 1, byA) + line(6010, got, 2, byB), "", 0, 0, 0, 2},
 		{"killed, or the end of the log is missing", line(0, got, 1, byA) + line(1000, got, 2, byB), "", 1, 0, 0, 2},
 		{"the start of the log is missing", line(1000, renewed, 1, byA) + line(2000, got, 2, byB) + line(3000, renewed, 1, ""), "exclusion", 0, 0, 0, 2},
+		{"only the release remains", line(1000, got, 2, byB) + line(2000, released, 2, "") + line(3000, released, 1, `,"held":3000000000`), "exclusion", 0, 0, 0, 2},
+		{"only the release of a later lease remains", line(0, got, 1, byA) + line(1000, released, 1, "") + line(3000, released, 2, `,"held":1990000000`), "", 0, 0, 0, 2},
+		{"the time held was rounded up", line(0, got, 1, byA) + line(1000, released, 1, "") + line(200_600, released, 2, `,"held":200000000000`), "", 0, 0, 0, 2},
+		{"an overlap before the first remaining renewal", line(500, got, 2, byB) + line(1000, released, 2, "") + line(2000, renewed, 1, byA) +
+			line(3000, released, 1, `,"held":3000000000`), "exclusion", 0, 0, 0, 2},
+		{"only the handover remains", line(1000, got, 2, byB) + line(2000, released, 2, "") + line(3000, "lock handed over", 1, `,"held":3000000000`), "exclusion", 0, 0, 0, 2},
+		{"only the loss remains", line(6010, got, 2, byB) + line(9000, lost, 1, `,"held":9000000000`) + line(9500, released, 2, ""), "", 1, 0, 0, 2},
 		{"a lower token", line(0, got, 5, byA) + line(1000, released, 5, "") + line(2000, got, 4, byB), "order", 0, 0, 0, 2},
 		{"a lower token requested earlier", line(0, got, 5, byA) + line(1000, released, 5, "") + line(2000, got, 4, byB+`,"waited":2500000000`), "", 0, 0, 0, 2},
 		{"duplicate fencing token", line(0, got, 5, byA) + line(1000, released, 5, "") + line(2000, got, 5, byB+`,"owner":"x"`), "unique", 0, 0, 0, 2},

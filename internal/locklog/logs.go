@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -82,9 +83,15 @@ type event struct {
 	token       int64
 	at          int64 // Unix time in nanoseconds
 	requestedAt int64 // start time of an acquisition
+	heldSince   int64 // a time at which the lease had begun, if the line reports how long it was held
 	message     string
 	holder      string
 	errorText   string
+}
+
+// mayFollowExpiry reports whether the lease may have expired at any time before the line.
+func (m event) mayFollowExpiry() bool {
+	return m.errorText != "" || strings.HasPrefix(m.message, "lock lost")
 }
 
 // leaseLog collects the lines about one lease.
@@ -131,7 +138,7 @@ func (l *Logs) add(f *file, id leaseID, m event, left time.Duration) {
 	if m.kind != eventStillHeld {
 		lease.events = append(lease.events, m)
 	}
-	if m.kind == eventEnded || m.kind == eventHandedOff {
+	if m.kind == eventEnded {
 		return
 	}
 	if last := &lease.alive[mode(m.shared)]; m.kind != eventAcquired && (*last == nil || m.at > (*last).at) {
@@ -168,7 +175,7 @@ func (l *leaseLog) spans(key string) []span {
 		if from == nil {
 			from = &l.events[0]
 		}
-		begin(*from)
+		begin(l.backdated(*from))
 	}
 	for _, m := range l.events {
 		switch {
@@ -186,6 +193,16 @@ func (l *leaseLog) spans(key string) []span {
 		last.possibleUntil = max(last.certainUntil, l.until)
 	}
 	return all
+}
+
+// backdated moves the first line of a lease whose acquisition is missing to the start of the lease,
+// if a later line reports how long it was held. A promotion restarts that count.
+func (l *leaseLog) backdated(first event) event {
+	i := slices.IndexFunc(l.events, func(m event) bool { return m.kind == eventPromoted || m.heldSince != 0 })
+	if i >= 0 && l.events[i].heldSince != 0 {
+		first.at = min(first.at, l.events[i].heldSince)
+	}
+	return first
 }
 
 // latest returns the last line that shows that the lock was held.
@@ -208,4 +225,7 @@ func (s *span) end(m event) {
 	}
 	s.certainUntil = max(s.certainUntil, s.from.at)
 	s.possibleUntil = s.certainUntil
+	if s.until == 0 && m.mayFollowExpiry() {
+		s.certainUntil = min(s.certainUntil, s.latest().at)
+	}
 }

@@ -223,6 +223,10 @@ func (l *Logs) readObject(f *file, at Place, object map[string]any) bool {
 	if kind == eventAcquired {
 		m.requestedAt = m.at - int64(parseDuration(fields["waited"]))
 	}
+	if held := parseDuration(fields["held"]); held > 0 {
+		rounding := min(held/200, time.Second/2) // the log has three digits, or whole seconds
+		m.heldSince = m.at - int64(held-rounding)
+	}
 	m.at -= int64(parseDuration(fields["releasing"]))
 	l.add(f, id, m, parseDuration(fields["left"]))
 	return true
