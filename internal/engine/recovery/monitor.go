@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,6 +122,23 @@ func (q *Monitor) Confirmed(leaf int) bool {
 	return q.quarantined[leaf]
 }
 
+// WhenVoting calls report once a leaf is known to vote, which takes a round trip or the rest of its
+// quarantine. It replaces a pending report for the leaf. Pausing the Monitor may drop the report.
+func (q *Monitor) WhenVoting(leaf int, report func()) {
+	if slices.Contains(q.watched, leaf) {
+		q.Start(leaf)
+	}
+	q.mu.Lock()
+	r := q.running[leaf]
+	if r != nil {
+		r.onVoting = report
+	}
+	q.mu.Unlock()
+	if r == nil {
+		report()
+	}
+}
+
 // storeRecovery is the recovery of one quarantined store.
 type storeRecovery struct {
 	monitor     *Monitor
@@ -132,6 +150,7 @@ type storeRecovery struct {
 	raised      bool // this recovery has tried to end the quarantine
 	reportedAt  clock.Instant
 	waiting     []chan struct{} // closed once the store votes, or cannot leave quarantine yet
+	onVoting    func()          // see WhenVoting; guarded by the monitor's mutex
 }
 
 // repeatStuckReport is how often a store that cannot leave quarantine is reported.
@@ -220,10 +239,18 @@ func (q *Monitor) finish(r *storeRecovery, name string, quarantined, alone bool)
 		delete(q.running, r.leaf)
 		delete(q.quarantined, r.leaf)
 	}
+	onVoting := r.onVoting
 	q.mu.Unlock()
-	if !current || !quarantined {
-		return
+	if current && quarantined {
+		q.reportRecovered(name, alone)
 	}
+	if current && onVoting != nil {
+		onVoting()
+	}
+}
+
+// reportRecovered reports the end of a quarantine. alone means that no quorum confirmed its tokens.
+func (q *Monitor) reportRecovered(name string, alone bool) {
 	e := Notice{Kind: Recovered, Store: name}
 	if alone {
 		e.Err = fmt.Errorf("store %q left quarantine without responses from a quorum of other stores: "+

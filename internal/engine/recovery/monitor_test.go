@@ -65,3 +65,27 @@ func TestLateResponseDoesNotEndAnotherRecovery(t *testing.T) {
 		}
 	})
 }
+
+func TestWhenVotingWaitsForTheEndOfAQuarantine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		s := f.stores[0]
+		s.step = core.StepReading{Quarantine: "q"}
+		m := f.monitor()
+		defer m.Close()
+		voting := make(chan int, 3)
+		for _, leaf := range []int{0, 0, 1} {
+			m.WhenVoting(leaf, func() { voting <- leaf })
+		}
+		synctest.Wait()
+		if len(voting) != 1 || <-voting != 1 {
+			t.Fatal("want a report only for the store that is not quarantined")
+		}
+		s.with(func() { s.step.Over = true })
+		time.Sleep(2 * time.Minute)
+		synctest.Wait()
+		if len(voting) != 1 || <-voting != 0 {
+			t.Error("want one report after the quarantine")
+		}
+	})
+}
