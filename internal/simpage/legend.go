@@ -17,7 +17,7 @@ type legendEntry struct {
 var legendEntries = []struct {
 	mark, picture, text string
 }{
-	{`class="belief c`, `<rect class="belief" x="1" y="1" width="28" height="12" rx="3"/>`, "client believes it holds the lock"},
+	{`class="belief c`, `<rect class="belief" x="1" y="1" width="28" height="12" rx="3"/>`, "lease valid by the client's clock"},
 	{`class="belief shared`, `<rect class="belief shared" x="1" y="1" width="28" height="12" rx="3"/>`, "holds a shared lock"},
 	{`class="wait`, `<rect class="wait" x="1" y="3" width="28" height="8" rx="3"/>`, "waiting"},
 	{`class="vote`, `<rect class="vote" x="1" y="1" width="28" height="12" rx="3"/>`, "a store's vote for a client"},
@@ -35,7 +35,8 @@ var legendEntries = []struct {
 	{`class="mark good"`, `<g class="mark good"><circle cx="15" cy="7" r="4"/></g>`, "lock released"},
 	{`class="mark bad"`, `<g class="mark bad"><circle cx="15" cy="7" r="4"/></g>`, "acquisition failed, renewal failed or lease lost"},
 	{`class="write good"`, `<g class="write good"><circle cx="15" cy="7" r="4.5"/></g>`, "write accepted"},
-	{`class="write bad"`, `<g class="write bad"><circle cx="15" cy="7" r="4.5"/></g>`, "write rejected, or stale write accepted"},
+	{`class="write bad"`, `<g class="write bad"><circle cx="15" cy="7" r="4.5"/></g>`, "stale write accepted"},
+	{`class="write rejected"`, `<g class="write rejected"><circle cx="15" cy="7" r="4.5"/></g>`, "write rejected by fencing"},
 }
 
 var hidden = regexp.MustCompile(`<g class="msg[^"]* background.*?</g>`)

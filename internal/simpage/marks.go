@@ -19,6 +19,11 @@ type mark struct {
 	sent  time.Duration // for a write, when the client sent it
 }
 
+// severe reports whether the mark's label has priority over others.
+func (m *mark) severe() bool {
+	return m.class == "bad" || m.class == "write bad" || m.class == "write rejected"
+}
+
 // findMarks collects the marks and places their labels, the most severe first.
 func (l *layout) findMarks(w *describer) {
 	left := map[uint64]time.Duration{} // when each write was sent
@@ -38,7 +43,7 @@ func (l *layout) findMarks(w *describer) {
 			class, text := "write good", ""
 			switch {
 			case e.What == sim.WriteFails:
-				class, text = "write bad", "rejected: token "+w.token(e.Token)
+				class, text = "write rejected", "rejected: token "+w.token(e.Token)
 			case e.Fenced:
 				text = "token " + w.token(e.Token)
 			case e.Stale, !w.trace.Config.IsRedlock() && e.Token < highest[e.Key]:
@@ -66,7 +71,7 @@ func (l *layout) findMarks(w *describer) {
 	for _, severe := range []bool{true, false} {
 		for i := range l.marks {
 			m := &l.marks[i]
-			if bad := m.class == "bad" || m.class == "write bad"; bad == severe && m.text != "" {
+			if m.severe() == severe && m.text != "" {
 				x := l.axis.place(w.trace.Events[m.event].At)
 				places := l.labelPositions(x, 2, m.text)
 				row, at := m.lane.labelRows.put(maxLabelRows, places...)

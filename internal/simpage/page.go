@@ -62,7 +62,7 @@ type content struct {
 	Fenced     bool // the diagram has a row for the resource that checks tokens
 	Lanes      []Lane
 	Height     float64
-	Focus      float64       // the initial scroll position
+	Focus      float64       // the initial scroll position of both diagrams
 	Picture    template.HTML // safe, because draw escapes all texts
 	Legend     []legendEntry
 	Steps      []step
@@ -85,18 +85,20 @@ type step struct {
 func Page(out io.Writer, s Show) error {
 	p := s.draw()
 	c := newContent(s, p)
-	pictures := c.Picture
+	pictures, diagrams := c.Picture, []*diagram{p}
 	if s.Beside != nil {
-		c.Other = newContent(*s.Beside, s.Beside.drawOn(p.axis))
-		pictures += c.Other.Picture
+		other := s.Beside.drawOn(p.axis)
+		c.Other = newContent(*s.Beside, other)
+		pictures, diagrams = pictures+c.Other.Picture, append(diagrams, other)
 	}
+	c.Focus = focus(diagrams)
 	c.Legend = p.legend(pictures)
 	return page().Execute(out, c)
 }
 
 // newContent returns the texts, the picture and the events of one run.
 func newContent(s Show, p *diagram) *content {
-	c := &content{Show: s, Summary: describeConfig(s.Trace), Lanes: p.names, Height: p.height, Focus: p.focus(), Picture: template.HTML(p.String())}
+	c := &content{Show: s, Summary: describeConfig(s.Trace), Lanes: p.names, Height: p.height, Picture: template.HTML(p.String())}
 	c.Outcome = p.outcome()
 	c.Even = p.even
 	c.Fenced = p.fenced != nil
@@ -130,12 +132,19 @@ func newContent(s Show, p *diagram) *content {
 // IsPage reports whether a file was written by Page.
 func IsPage(file []byte) bool { return bytes.Contains(file, []byte("· quorum sim</title>")) }
 
-// focus returns the position of the first violation, or else of the first fault.
-func (p *diagram) focus() float64 {
-	for _, what := range []sim.EventKind{sim.Breaks, sim.FaultOn} {
-		for i := range p.t.Events {
-			if e := &p.t.Events[i]; e.What == what && p.shows(e.At, e.At) {
-				return p.place(e.At)
+// focus returns the position of the decisive moment in diagrams that share an axis: the first
+// violation, or else the first stale write, or else the first fault.
+func focus(diagrams []*diagram) float64 {
+	for _, decisive := range []func(*sim.Event) bool{
+		func(e *sim.Event) bool { return e.What == sim.Breaks },
+		func(e *sim.Event) bool { return e.What == sim.WriteFails || (e.What == sim.WriteDone && e.Stale) },
+		func(e *sim.Event) bool { return e.What == sim.FaultOn },
+	} {
+		for _, p := range diagrams {
+			for i := range p.t.Events {
+				if e := &p.t.Events[i]; decisive(e) && p.shows(e.At, e.At) {
+					return p.place(e.At)
+				}
 			}
 		}
 	}
@@ -148,15 +157,15 @@ func (p *diagram) outcome() string {
 	if slices.ContainsFunc(conflicts(p.held), func(b bar) bool { return p.shows(b.from, b.to) }) {
 		holders = "two holders at the same time"
 	}
-	hasBadWrite := func(l *lane) bool {
-		return slices.ContainsFunc(p.marks, func(m mark) bool { return m.lane == l && m.class == "write bad" })
+	hasMark := func(class string) bool {
+		return slices.ContainsFunc(p.marks, func(m mark) bool { return m.class == class })
 	}
 	switch {
 	case p.unfenced == nil:
 		return holders
-	case !hasBadWrite(p.unfenced):
+	case !hasMark("write bad"):
 		return holders + ", and no stale write"
-	case hasBadWrite(p.fenced):
+	case hasMark("write rejected"):
 		return holders + ", and a stale write that only fencing rejects"
 	}
 	return holders + ", and a stale write"
@@ -174,6 +183,6 @@ func describeConfig(t *sim.Trace) string {
 	if c.Rule == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s with a quorum of %d, request order \"%s\"; %s; TTL %v, renewed every %v; one-way latency %v.",
+	return fmt.Sprintf("%s with a quorum of %d, request order \"%s\"; %s; TTL %v, default renewal interval %v; one-way latency %v.",
 		count(c.Stores, "store"), c.Rule.Need(), c.Order, count(c.Clients, "client"), c.TTL, c.RenewEvery.Round(1e6), t.Plan.Noise.Base)
 }

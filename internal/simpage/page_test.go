@@ -3,6 +3,7 @@ package simpage
 import (
 	"bytes"
 	"encoding/xml"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
@@ -179,6 +180,33 @@ func TestComparisonSharesTheAxisAndStatesEachOutcome(t *testing.T) {
 	ticks := regexp.MustCompile(`<text class="tick" x="([^"]*)"[^>]*>10 s<`).FindAllStringSubmatch(page.String(), -1)
 	if len(ticks) != 2 || ticks[0][1] != ticks[1][1] {
 		t.Errorf("want the label of 10 s at the same position in both timelines, got %q", ticks)
+	}
+}
+
+// The first run has only a fault, and the second also a stale write, which fencing rejects.
+func TestPageOpensOnAStaleWriteAndDistinguishesItsRejection(t *testing.T) {
+	run := func(events ...sim.Event) *sim.Trace {
+		return &sim.Trace{
+			Config: sim.Config{Clients: 1, Duration: 8 * time.Second},
+			Plan:   sim.Plan{Faults: []sim.Fault{{Kind: sim.Pause, At: time.Second, For: time.Second, Clients: []int{0}}}},
+			Events: append([]sim.Event{{At: time.Second, What: sim.FaultOn}}, events...),
+		}
+	}
+	const late = 6 * time.Second
+	show := Show{Trace: run(), Beside: &Show{Title: "other", Trace: run(
+		sim.Event{At: late, What: sim.Writes}, sim.Event{At: late, What: sim.WriteFails, Stale: true}, sim.Event{At: late, What: sim.WriteDone, Stale: true},
+	)}}
+	var page bytes.Buffer
+	if err := Page(&page, show); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		fmt.Sprintf(`data-focus="%.0f"`, show.draw().place(late)), `<g class="write rejected" data-e`, `<g class="write bad" data-e`,
+		">write rejected by fencing<", ">stale write accepted<", "a stale write that only fencing rejects",
+	} {
+		if !strings.Contains(page.String(), want) {
+			t.Errorf("the page lacks %q", want)
+		}
 	}
 }
 
