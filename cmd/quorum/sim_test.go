@@ -264,6 +264,9 @@ func TestExplainComparesWithRedlock(t *testing.T) {
 	if code != 0 || !both || strings.Contains(quorum, "two holders of") || !strings.Contains(redlock, "two holders of") {
 		t.Errorf("exit code %d, %s\n%s", code, errs, out)
 	}
+	if _, out, _ := call(t, "sim", "explain", "sentinel-failover", "--against", "redlock", "-o", "-"); !strings.Contains(out, "a single Redis lock (not Redlock): two holders") {
+		t.Error("the page attributes the failure of a single store to Redlock")
+	}
 	for _, c := range []struct{ args, want string }{
 		{"sim explain node-restarts-empty --against zab", "only redlock is supported"},
 		{"sim explain late-raise --against redlock", "late-raise does not support --against"},

@@ -19,7 +19,7 @@ type File struct {
 	Text   string  `yaml:"text"`   // what happens and why; empty lines separate paragraphs
 	Link   string  `yaml:"link"`   // a reference for Text
 	Breaks string  `yaml:"breaks"` // the checker that this scenario is expected to fail
-	Seed   *uint64 `yaml:"seed"`   // seeds unspecified choices; without it, message latency is constant
+	Seed   *uint64 `yaml:"seed"`   // seeds unspecified choices; without it, a script has constant latency
 
 	Stores    names    `yaml:"stores"`
 	Strategy  string   `yaml:"strategy"`

@@ -142,7 +142,7 @@ script: |
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := f.Show()
+	r := mustShow(t, f)
 	var got []string
 	for _, e := range r.Trace.Events {
 		switch e.What {
@@ -175,7 +175,7 @@ script: |
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := f.Show()
+	r := mustShow(t, f)
 	if len(r.Violations) == 0 || !strings.Contains(r.Violations[0].Text, "of west") || !strings.Contains(r.Violations[0].Text, "hold invoices") {
 		t.Errorf("violations = %v, want the names west and invoices", r.Violations)
 	}
@@ -200,7 +200,7 @@ func TestREADMEScenarioHasNoViolations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := f.Show(); len(r.Violations) > 0 {
+	if r := mustShow(t, f); len(r.Violations) > 0 {
 		t.Errorf("unexpected violations: %v", r.Violations)
 	}
 }

@@ -50,8 +50,12 @@ type Mode struct {
 }
 
 // Mode runs the scenario once, as [File.Show] does.
-func (f *File) Mode() *Mode {
-	return &Mode{Title: f.Title, Text: f.Text, Link: f.Link, Breaks: f.Breaks, Report: f.Show()}
+func (f *File) Mode(part Range) (*Mode, error) {
+	r, err := f.Show(part)
+	if err != nil {
+		return nil, err
+	}
+	return &Mode{Title: f.Title, Text: f.Text, Link: f.Link, Breaks: f.Breaks, Report: r}, nil
 }
 
 // Play simulates a failure mode.
@@ -61,7 +65,7 @@ func Play(name string) (*Mode, error) {
 		if err != nil {
 			return nil, err
 		}
-		return f.Mode(), nil
+		return f.Mode(Range{})
 	}
 	s, err := sim.Named(name)
 	if err != nil {

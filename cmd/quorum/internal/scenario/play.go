@@ -17,27 +17,19 @@ func (f *File) Config(trace bool) sim.Config {
 
 // Run runs one seed. c is the scenario's configuration, possibly with some faults removed.
 func (f *File) Run(seed uint64, c sim.Config) *sim.Report {
-	r := f.run(c, sim.Seeded(seed))
+	r := f.run(c, sim.Seeded(seed), StopLongTrace)
 	r.Seed = seed
 	return r
 }
 
-// Show runs the scenario once with tracing. The run stops after the scenario's duration, without
-// checking that waiting clients eventually acquire their locks.
-func (f *File) Show() *sim.Report {
-	c := f.Config(true)
-	c.Open = true
-	if f.Seed != nil {
-		return f.run(c, sim.Seeded(*f.Seed))
-	}
-	return f.run(c, sim.Calm())
-}
-
-func (f *File) run(c sim.Config, choices sim.Choices) *sim.Report {
+// run runs the scenario. limit receives the simulation before it starts.
+func (f *File) run(c sim.Config, choices sim.Choices, limit func(*sim.Simulation)) *sim.Report {
 	if f.steps != nil {
 		c.Program = f.program() // programs are stateful and cannot be reused
 	}
-	r := sim.Run(c, choices)
+	world := sim.NewWorld(c, choices)
+	limit(world)
+	r := world.Run()
 	f.applyNames(r)
 	return r
 }

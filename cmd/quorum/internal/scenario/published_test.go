@@ -72,6 +72,11 @@ func TestPublishedFailuresHaveTheDocumentedOutcomes(t *testing.T) {
 	}
 	for _, row := range rows {
 		name, link := row[1], row[2]
+		var single bool
+		row[3], single = strings.CutPrefix(row[3], "Single Redis lock: ")
+		if stores := mustParse(t, string(Source(name)), true).Config(false).Stores; single != (stores == 1) {
+			t.Errorf("%s has %d stores, but the table calls it a single Redis lock: %t", name, stores, single)
+		}
 		for _, column := range []struct {
 			name, want      string
 			redlock, fenced bool
@@ -80,7 +85,7 @@ func TestPublishedFailuresHaveTheDocumentedOutcomes(t *testing.T) {
 			if f.Link != link {
 				t.Errorf("%s links to %q, but the table links to %q", name, f.Link, link)
 			}
-			if drawn, all := damage(column.fenced, f.Show()), damage(column.fenced, twentySeeds(f)...); drawn != column.want || all != column.want {
+			if drawn, all := damage(column.fenced, mustShow(t, f)), damage(column.fenced, twentySeeds(f)...); drawn != column.want || all != column.want {
 				t.Errorf("%s with %s: %q is drawn and 20 seeds give %q, want %q", name, column.name, drawn, all, column.want)
 			}
 		}
@@ -116,7 +121,7 @@ func TestRedlockShowsNoTokensRepairsOrQuarantine(t *testing.T) {
 	t.Parallel()
 	foreign := regexp.MustCompile(`(?i).{0,40}(token|with fencing|fenced|repair|quarantine[d<]).{0,40}`)
 	for _, name := range fileModes() {
-		r := mustParse(t, string(Source(name)), true).Show()
+		r := mustShow(t, mustParse(t, string(Source(name)), true))
 		var page bytes.Buffer
 		if err := simpage.Page(&page, simpage.Show{Trace: r.Trace, Violations: r.Violations}); err != nil {
 			t.Fatal(err)
@@ -181,7 +186,7 @@ func TestTracesNameTheReason(t *testing.T) {
 		{"sentinel-failover", "# 1 store with", true},
 		{"clock-step", "fault ends: the clock", false},
 	} {
-		text := traceText(t, mustParse(t, string(Source(c.scenario)), false).Show())
+		text := traceText(t, mustShow(t, mustParse(t, string(Source(c.scenario)), false)))
 		if got := strings.Contains(text, c.phrase); got != c.want {
 			t.Errorf("%s: the trace contains %q: %t, want %t", c.scenario, c.phrase, got, c.want)
 		}

@@ -29,7 +29,7 @@ func ParseOrder(name string) (core.Order, error) {
 // ParseStrategy returns the named quorum rule for the given number of stores.
 func ParseStrategy(name string, stores int) (*core.Rule, error) {
 	switch name {
-	case "majority":
+	case "majority", "consensus": // the latter is the name in configuration files
 		return core.Majority(stores), nil
 	case "unanimous":
 		return core.Tabulate(stores, func(s core.Set) bool { return s.Len() == stores }), nil

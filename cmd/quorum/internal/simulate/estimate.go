@@ -307,7 +307,7 @@ func (t *importanceSampler) Choose(about sim.Topic, n uint64) uint64 {
 		return x
 	}
 	now, u := t.now(), float64(x)/million
-	if t.chosen >= 0 && t.within(t.chosen, now) { // raise the probability of the top range to badLoss
+	if t.chosen >= 0 && t.within(t.chosen, now) { // raise the probability of the top range to biasedLoss
 		if u >= 1-biasedLoss {
 			u = 1 - (1-u)*t.loss/biasedLoss
 		} else {

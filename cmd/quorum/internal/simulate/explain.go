@@ -34,7 +34,7 @@ func newExplain() *cobra.Command {
 		Use:   "explain [flags] [NAME]",
 		Short: "Render a failure scenario as an HTML timeline",
 		Long: `Simulate the scenario NAME and render it as a self-contained HTML page. The timeline shows
-each client and store, their messages, and when each client believes it holds the lock.
+each client and store, their messages, and when each client's lease is valid.
 
 Without NAME, list the built-in scenarios. Use --file for a custom scenario.`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -42,6 +42,9 @@ Without NAME, list the built-in scenarios. Use --file for a custom scenario.`,
 				return exit.Usagef("specify either one scenario name or --file; see quorum sim explain --help")
 			}
 			return nil
+		},
+		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+			return scenario.Modes(), cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && x.file == "" {
@@ -129,8 +132,15 @@ func (x *explain) comparison(name string, text []byte) (*simpage.Show, error) {
 	if err != nil {
 		return nil, exit.Usagef("%s does not support --against: %v", name, err)
 	}
-	r := f.Show()
-	return &simpage.Show{Title: "The same scenario with plain Redlock", Trace: r.Trace, Violations: r.Violations, From: x.from, To: min(x.to, r.Trace.Config.Duration)}, nil
+	r, err := f.Show(x.part())
+	if err != nil {
+		return nil, exit.Usagef("%s with --against: %v", name, err)
+	}
+	title := "The same scenario with plain Redlock"
+	if r.Trace.Config.Stores == 1 {
+		title = "The same scenario with a single Redis lock (not Redlock)"
+	}
+	return &simpage.Show{Title: title, Trace: r.Trace, Violations: r.Violations, From: x.from, To: min(x.to, r.Trace.Config.Duration)}, nil
 }
 
 // play simulates the named failure mode, or the scenario in text.
@@ -142,12 +152,11 @@ func (x *explain) play(name string, text []byte) (*scenario.Mode, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := f.Mode()
-	if m.Title == "" {
-		m.Title = x.file
-	}
-	return m, nil
+	f.Title = cmp.Or(f.Title, x.file)
+	return f.Mode(x.part())
 }
+
+func (x *explain) part() scenario.Range { return scenario.Range{From: x.from, To: x.to} }
 
 func (x *explain) write(args []string, page []byte, stdout io.Writer) error {
 	out := x.out

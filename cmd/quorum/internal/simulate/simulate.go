@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/internal/sim"
 	"github.com/quorumlock/quorum/internal/simpage"
 )
@@ -124,6 +125,9 @@ func (c *command) source(given func(flag string) bool) (source, error) {
 // printTrace runs one seed and prints its events.
 func printTrace(w source, seed uint64, stdout io.Writer) error {
 	r := runSeed(w, seed, true)
+	if len(r.Trace.Events) > scenario.MaxTraced {
+		return exit.Usagef("--trace: the run has more than %d events; use a shorter duration or fewer clients, or omit --trace", scenario.MaxTraced)
+	}
 	if err := simpage.Text(stdout, r.Trace, r.Violations); err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
-// source is a source of simulations: a randomWorld or a fileWorld.
+// source is a source of simulations: a randomSource or a fileSource.
 type source interface {
 	config(seed uint64, trace bool) sim.Config
 	run(seed uint64, cfg sim.Config) *sim.Report // cfg may have fewer faults than config returned
@@ -132,7 +132,9 @@ func (w *randomSource) config(seed uint64, trace bool) sim.Config {
 }
 
 func (w *randomSource) run(seed uint64, cfg sim.Config) *sim.Report {
-	r := sim.Run(cfg, sim.Seeded(seed))
+	world := sim.NewWorld(cfg, sim.Seeded(seed))
+	scenario.StopLongTrace(world)
+	r := world.Run()
 	r.Seed = seed
 	return r
 }

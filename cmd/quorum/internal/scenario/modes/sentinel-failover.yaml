@@ -1,9 +1,9 @@
 title: A Redis Sentinel failover loses the lock
 text: |
   Client 0 acquires the lock on a Redis primary for four seconds and does not renew it. The primary fails before it has
-  replicated the lock. The promoted replica, drawn here as store a after a rollback, knows nothing of the lock. With
-  Redlock on this single store, client 1 acquires the lock immediately, and client 0 later overwrites its work. The
-  Redis documentation gives this race as the reason to use several independent primaries.
+  replicated the lock. The promoted replica, drawn here as store a after a rollback, knows nothing of the lock. With a
+  single Redis lock, client 1 acquires the lock immediately, and client 0 later overwrites its work. This is not a
+  failure of Redlock, which uses several independent primaries to avoid this race.
 
   quorum notices that the server has changed and quarantines it until every earlier lease has expired, so client 1 waits
   and writes last. Its token jumps above any token that the store may have lost. The cost is that nobody can acquire a
