@@ -133,6 +133,11 @@ func showSettings(stores *storeFlags, changed func(flag string) bool, asJSON boo
 
 // checkSettings returns an error if a Locker would reject the settings.
 func checkSettings(stores *storeFlags, settings *config.Settings, changed func(flag string) bool) error {
+	for _, s := range settings.List() {
+		if err := checkLabel(s.Value); s.Name == "label" && err != nil {
+			return exit.Usagef("%s: label: %v", s.From, err)
+		}
+	}
 	options := settings.Options("cluster") // cluster would reject the memory store below
 	options = append(options, quorum.CallLimit(stores.callLimit))
 	if changed("max-ttl") {

@@ -1,16 +1,20 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/machinestores"
 )
@@ -99,22 +103,55 @@ func subcommandFlag(root *cobra.Command, arg string) (flag *pflag.Flag, hasValue
 	return flag, hasValue
 }
 
-// acceptDurationFormats makes the duration flags of cmd and its subcommands accept the same formats as
-// configuration files, such as "30 s" or "5 sec".
-func acceptDurationFormats(cmd *cobra.Command) {
+// refineFlags adds the parsing and completion that flags of the same kind share in cmd and its
+// subcommands.
+func refineFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Value.Type() == "duration" {
+		switch {
+		case f.Value.Type() == "duration":
 			f.Value = durationFlag{f.Value}
 			if f.DefValue == "0s" {
 				f.DefValue = "" // keeps a zero default out of the help text
 			}
+		case f.Name == "label":
+			f.Value = labelFlag{f.Value}
+		case f.Name == "order":
+			orders := strings.Split(strings.Replace(scenario.OrderNames, " or ", ", ", 1), ", ")
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(orders, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 		}
 	})
 	for _, sub := range cmd.Commands() {
-		acceptDurationFormats(sub)
+		refineFlags(sub)
 	}
 }
 
+// labelFlag rejects an invalid label while its source, a flag or a setting, is still known.
+type labelFlag struct{ pflag.Value }
+
+func (f labelFlag) Set(text string) error {
+	if err := checkLabel(text); err != nil {
+		return err
+	}
+	return f.Value.Set(text)
+}
+
+// labelLimit is the limit of [quorum.Label] in bytes.
+const labelLimit = 200
+
+// checkLabel returns the rule of [quorum.Label] that text breaks, if any.
+func checkLabel(text string) error {
+	switch {
+	case len(text) > labelLimit:
+		return fmt.Errorf("must be at most %d bytes long, but has %d", labelLimit, len(text))
+	case !utf8.ValidString(text):
+		return errors.New("must be valid UTF-8")
+	case strings.ContainsFunc(text, unicode.IsControl):
+		return errors.New("must not contain line breaks, tabs or other control characters")
+	}
+	return nil
+}
+
+// durationFlag accepts the same formats as configuration files, such as "30 s" or "5 sec".
 type durationFlag struct{ pflag.Value }
 
 func (f durationFlag) Set(text string) error {

@@ -70,16 +70,14 @@ func newRoot() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(flagError)
-	root.SuggestionsMinimumDistance = 2
 	addGroup(root, "Locking", newRun(), newAcquire(), newRelease(), newHeld(), newForce())
 	addGroup(root, "Monitoring", newStatus(), newList(), newTop(), newUI(), newDoctor(), newCheck())
 	addGroup(root, "Administration", newInit(), newChange(), newConfig())
 	addGroup(root, "Simulation", demo.New(), simulate.New())
 	root.AddCommand(append(jobCommands(), newVersion())...)
 	root.AddCommand(releaseCommands...)
-	acceptDurationFormats(root)
+	refineFlags(root)
 	return root
 }
 

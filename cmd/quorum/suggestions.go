@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
@@ -40,6 +41,9 @@ func flagError(cmd *cobra.Command, err error) error {
 	if !cmd.HasParent() && cmd.Flags().NArg() > 0 { // the flag follows a word that is not a subcommand
 		return unknownSubcommand(cmd, cmd.Flags().Arg(0))
 	}
+	if words := cmd.Flags().Args(); cmd.Name() == "run" && len(words) > 1 { // the flag follows the key and a command
+		return exit.Usagef("%v; put -- before the command: quorum run %s -- %s ...", err, quote(words[0]), strings.Join(words[1:], " "))
+	}
 	found := unknownFlag().FindStringSubmatch(err.Error())
 	if found != nil && !cmd.HasParent() {
 		if flag, _ := subcommandFlag(cmd, "--"+found[2]); flag != nil {
@@ -56,6 +60,9 @@ func flagError(cmd *cobra.Command, err error) error {
 			return exit.Usagef("%v; use --%s", err, suggestion)
 		}
 	}
+	if text, _, bad := strings.Cut(err.Error(), ": time: unknown unit"); bad {
+		return exit.Usagef("%s: unknown unit; use ms, s, m or h, as in 30s or 24h", text)
+	}
 	if text, _, bad := strings.Cut(err.Error(), ": time: "); bad {
 		return exit.Usagef("%s: expected a duration with a unit, such as 30s or 1m30s", text)
 	}
@@ -66,43 +73,72 @@ func flagError(cmd *cobra.Command, err error) error {
 }
 
 // closestFlag returns the flag most similar to an unknown name, or "".
-func closestFlag(cmd *cobra.Command, name string) (suggestion string) {
-	best := min(3, len(name)/2+1)
+func closestFlag(cmd *cobra.Command, name string) string {
+	var names []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if d := editDistance(name, f.Name); d < best && !f.Hidden {
-			suggestion, best = f.Name, d
+		if !f.Hidden {
+			names = append(names, f.Name)
 		}
 	})
+	return closest(name, names)
+}
+
+// closest returns the candidate of which name is most likely a misspelling, or "".
+func closest(name string, candidates []string) (suggestion string) {
+	best := min(3, len(name)/2+1)
+	for _, candidate := range candidates {
+		if d := editDistance(name, candidate); d < best && !opposite(name, candidate) {
+			suggestion, best = candidate, d
+		}
+	}
 	return suggestion
 }
 
-// editDistance returns the Levenshtein distance between a and b.
+// opposite reports whether one name is that of a minimum, and the other that of a maximum.
+func opposite(a, b string) bool {
+	return strings.HasPrefix(min(a, b), "max") && strings.HasPrefix(max(a, b), "min")
+}
+
+// editDistance returns how many insertions, deletions, substitutions and swaps of adjacent bytes
+// turn a into b.
 func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			change := diagonal
-			if a[i] != b[j] {
-				change++
+	d := make([][]int, len(a)+1)
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		for j := range d[i] {
+			switch {
+			case i == 0 || j == 0:
+				d[i][j] = i + j
+			case a[i-1] == b[j-1]:
+				d[i][j] = d[i-1][j-1]
+			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
+				d[i][j] = 1 + min(d[i-2][j-2], d[i-1][j], d[i][j-1])
+			default:
+				d[i][j] = 1 + min(d[i-1][j-1], d[i-1][j], d[i][j-1])
 			}
-			diagonal, row[j+1] = row[j+1], min(change, row[j]+1, row[j+1]+1)
 		}
 	}
-	return row[len(b)]
+	return d[len(a)][len(b)]
+}
+
+// similarSubcommand returns the subcommand that name misspells or abbreviates, or "".
+func similarSubcommand(root *cobra.Command, name string) string {
+	var names []string
+	for _, sub := range root.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(names, sub.Name())
+		}
+	}
+	if i := slices.IndexFunc(names, func(full string) bool { return strings.HasPrefix(full, name) }); i >= 0 {
+		return names[i]
+	}
+	return closest(name, names)
 }
 
 // unknownSubcommand returns the error for a subcommand that does not exist.
 func unknownSubcommand(root *cobra.Command, name string) error {
-	suggestion := commandEquivalents[name]
-	if similar := root.SuggestionsFor(name); suggestion == "" && len(similar) > 0 {
-		suggestion = similar[0]
-	}
-	if suggestion != "" {
+	lower := strings.ToLower(name)
+	if suggestion := cmp.Or(commandEquivalents[lower], similarSubcommand(root, lower)); suggestion != "" {
 		return exit.Usagef("unknown subcommand %q; use quorum %s", name, suggestion)
 	}
 	return exit.Usagef("unknown subcommand %q; see quorum --help", name)

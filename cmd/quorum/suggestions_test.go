@@ -4,10 +4,13 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/stores/memstore"
 )
 
 // These are typical usage errors of new users.
@@ -45,7 +48,8 @@ func TestUsageErrorsSuggestEquivalentFlags(t *testing.T) {
 		"-name=x":          "unknown shorthand flag: 'n' in -name=x; use --label",
 		"-child-exit-code": "unknown shorthand flag: 'c' in -child-exit-code; omit it: quorum always behaves this way",
 		"--nonsense":       "unknown flag: --nonsense; see quorum run --help",
-		"--wait 10x":       `invalid argument "10x" for "--wait" flag: expected a duration with a unit, such as 30s or 1m30s`,
+		"--wait 10x":       `invalid argument "10x" for "--wait" flag: unknown unit; use ms, s, m or h, as in 30s or 24h`,
+		"--wait 10":        `invalid argument "10" for "--wait" flag: expected a duration with a unit, such as 30s or 1m30s`,
 		"--ttl 0s":         "--ttl 0s: must be positive and at most --max-ttl (1m0s)",
 		"--order x":        `--order "x": must be one of quorum-at-once, first-then-rest, all-at-once or in-order`,
 	} {
@@ -65,4 +69,44 @@ func TestUsageErrorsSuggestEquivalentFlags(t *testing.T) {
 		t.Errorf("the error for a shell command line does not suggest sh -c: %q", got)
 	}
 	run(t, stores(t), "run", "--order", "first then rest", "key", "--", "true").expect(0)
+}
+
+func TestUsageErrorsNameTheCauseAndNothingUnrelated(t *testing.T) {
+	for _, c := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"man"}, "see quorum --help"},
+		{[]string{"rnu"}, "use quorum run"},
+		{[]string{"STAT"}, "use quorum status"},
+		{[]string{"acquire", "--min-hold", "1s", "k"}, "see quorum acquire --help"},
+		{[]string{"status", "--min-ttl", "1s"}, "see quorum status --help"},
+		{[]string{"run", "deploy", "ls", "-n"}, "put -- before the command: quorum run deploy -- ls ..."},
+		{[]string{"run", "--label", "a\nb", "k", "--", "true"}, `"--label" flag: must not contain line breaks`},
+		{[]string{"force", "--label", strings.Repeat("x", 201), "k"}, `"--label" flag: must be at most 200 bytes`},
+		{append([]string{"config"}, slices.Repeat([]string{"--store=local"}, 17)...), "--store: 17 stores specified, but the maximum is 16"},
+	} {
+		if code, _, errs := call(t, c.args...); code != exit.Usage || !strings.Contains(errs, c.want) {
+			t.Errorf("%q: exit code %d, %q; want %q", c.args, code, errs, c.want)
+		}
+	}
+}
+
+func TestLabelFlagAcceptsTheSameLabelsAsTheLibrary(t *testing.T) {
+	for _, label := range []string{"", "é ü", "a\tb", "\xff", "\u0085", strings.Repeat("x", labelLimit), strings.Repeat("x", labelLimit+1)} {
+		_, want := quorum.New(memstore.New("a"), quorum.Label(label))
+		if got := checkLabel(label); (got == nil) != (want == nil) {
+			t.Errorf("checkLabel(%q) = %v, but the library returns %v", label, got, want)
+		}
+	}
+}
+
+func TestShellCompletionIsListedAndOffersValues(t *testing.T) {
+	for args, want := range map[string]string{
+		"--help": "\n  completion ", "__complete run --order a": "\nall-at-once\nin-order\n", "__complete sim explain c": "\nclient-pause\n",
+	} {
+		if code, out, _ := call(t, strings.Fields(args)...); code != 0 || !strings.Contains(out, want) {
+			t.Errorf("%s: exit code %d, want %q in:\n%s", args, code, want, out)
+		}
+	}
 }

@@ -35,6 +35,9 @@ func checkArguments(dsns []string) ([]string, error) {
 // checkDSNs validates DSNs and returns them in canonical form. Clients must agree on that form
 // because store names are derived from it. origin, such as a flag name, is included in errors.
 func checkDSNs(origin string, dsns []string) ([]string, error) {
+	if len(dsns) > quorum.MaxMembers {
+		return nil, exit.Usagef("%s: %d stores specified, but the maximum is %d", origin, len(dsns), quorum.MaxMembers)
+	}
 	var checked []string
 	for i, text := range dsns {
 		dsn, err := checkDSN(strings.Trim(strings.TrimSpace(text), `"'`)) // strip quotes, as for DSNs from variables and files
@@ -81,10 +84,13 @@ func checkDSN(text string) (string, error) {
 	if slices.ContainsFunc(allOpeners(), func(o quorum.Opener) bool { return slices.Contains(o.Schemes, u.Scheme) }) {
 		return text, nil
 	}
-	return "", fmt.Errorf("unknown store type %q; use redis://, rediss:// (TLS), redis+cluster://, "+
-		"redis+sentinel://, valkey://, valkeys:// (TLS), "+
-		"unix:///redis.sock, postgres://, mysql:// (also for MariaDB), mongodb://, mongodb+srv://, dynamodb://table, "+
-		"consul://, consuls:// (TLS), etcd://, etcds:// (TLS), kube://namespace, file:/directory, sqlite:/file or local", u.Scheme)
+	clusters, note := "mysql:// (also for MariaDB), mongodb://, mongodb+srv://, dynamodb://table, "+
+		"consul://, consuls:// (TLS), etcd://, etcds:// (TLS), kube://namespace, ", ""
+	if len(clusterOpeners) == 0 {
+		clusters, note = "", "; this build omits the other stores because it has the tag noclusters"
+	}
+	return "", fmt.Errorf("unknown store type %q; use redis://, rediss:// (TLS), redis+cluster://, redis+sentinel://, "+
+		"valkey://, valkeys:// (TLS), unix:///redis.sock, postgres://, %sfile:/directory, sqlite:/file or local%s", u.Scheme, clusters, note)
 }
 
 // checkPath rejects a relative path, and a path whose parent directory is missing, because a typo

@@ -74,3 +74,10 @@ func TestPasswordsInArgumentsAreRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownStoreTypeSuggestsOnlyTypesOfThisBuild(t *testing.T) {
+	_, unsupported := checkDSN("etcd://h:1")
+	if _, err := checkDSN("zookeeper://h:1"); err == nil || strings.Contains(err.Error(), "etcd://") != (unsupported == nil) {
+		t.Errorf("the error is %v, and that for etcd is %v", err, unsupported)
+	}
+}
