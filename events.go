@@ -239,7 +239,8 @@ func (l *Locker) logLostValues(cause error) {
 // Where applicable, records have the attributes key, token, owner (the digest from [Event], not a
 // secret), store, holder, mode, waited, held, releasing, failed, left, place, holding, stage and
 // error. A message that repeats within about 10 s is demoted to debug; this applies per key and set
-// of held keys at info level, and across keys at warning level. Every lost lock is logged. If the
+// of held keys at info level, and across keys at warning level. After a minute of waiting for a held
+// lock, that interval doubles with each record, up to an hour. Every lost lock is logged. If the
 // handler blocks, records are dropped so that locks are not held up, and the next record reports
 // their number in its missed attribute.
 //
@@ -274,7 +275,11 @@ func (l *eventLog) observe(e Event) {
 	if len(e.Holding) > 0 { // other waiters for the key must not hide a deadlock
 		topic += "\x00" + display.Keys(e.Holding)
 	}
-	record, enabled := l.NewRecord(e.Context, level, message, topic)
+	var waited time.Duration
+	if e.Kind == EventWaiting && level == slog.LevelInfo { // a standby waits for as long as the leader is healthy
+		waited = e.Took
+	}
+	record, enabled := l.NewRecord(e.Context, level, message, topic, waited)
 	if !enabled {
 		return
 	}

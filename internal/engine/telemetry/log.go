@@ -13,6 +13,8 @@ const (
 	// logEvery is the minimum interval between records on one topic. It is slightly below the 10 s
 	// interval at which waiters report, so that their records are never suppressed.
 	logEvery = 9 * time.Second
+	// Once a wait has lasted for backOffAfter, the interval between its records doubles up to maxLogEvery.
+	backOffAfter, maxLogEvery = time.Minute, time.Hour
 	// logWriteTimeout is how long writing a record may delay a lock.
 	logWriteTimeout = 100 * time.Millisecond
 	// maxPendingRecords is the maximum number of records that wait for the handler.
@@ -26,13 +28,13 @@ type Log struct {
 	missed  atomic.Int64  // records dropped since the last write
 
 	mu     sync.Mutex
-	swept  time.Time              // when old entries of recent were last deleted
-	recent map[logTopic]time.Time // when a topic was last written
+	swept  time.Time // when old entries of recent were last deleted
+	recent map[logTopic]lastRecord
 }
 
 // NewLog returns a Log that writes to handler.
 func NewLog(handler slog.Handler) *Log {
-	return &Log{handler: handler, pending: make(chan struct{}, maxPendingRecords), recent: map[logTopic]time.Time{}}
+	return &Log{handler: handler, pending: make(chan struct{}, maxPendingRecords), recent: map[logTopic]lastRecord{}}
 }
 
 // logTopic is the unit of rate limiting; see logEvery.
@@ -41,11 +43,16 @@ type logTopic struct {
 	key     string // empty in warnings: an outage concerns all keys
 }
 
+// lastRecord is when a topic was last written, and until when that can demote another record.
+type lastRecord struct{ at, until time.Time }
+
 // NewRecord returns a record about a key, or false if the handler would discard it. A message that
 // repeats within logEvery is logged at debug level instead. An info message counts as a repeat only
 // for the same key; a warning counts as a repeat for any key. Messages without a key always keep
 // their level.
-func (l *Log) NewRecord(ctx context.Context, level slog.Level, message, key string) (slog.Record, bool) {
+//
+// waited is the duration of the wait that the message reports, or 0. A long wait has more repeats demoted.
+func (l *Log) NewRecord(ctx context.Context, level slog.Level, message, key string, waited time.Duration) (slog.Record, bool) {
 	if !l.handler.Enabled(ctx, level) {
 		return slog.Record{}, false
 	}
@@ -55,7 +62,7 @@ func (l *Log) NewRecord(ctx context.Context, level slog.Level, message, key stri
 		if level == slog.LevelInfo {
 			topic.key = key
 		}
-		if !l.first(now, topic) {
+		if !l.first(now, topic, waited) {
 			level = slog.LevelDebug
 			if !l.handler.Enabled(ctx, level) {
 				return slog.Record{}, false
@@ -65,19 +72,23 @@ func (l *Log) NewRecord(ctx context.Context, level slog.Level, message, key stri
 	return slog.NewRecord(now, level, message, 0), true
 }
 
-// first reports whether the topic has not been logged within logEvery.
-func (l *Log) first(now time.Time, topic logTopic) bool {
+// first reports whether the topic has not been logged within logEvery, or in the second half of a long wait.
+func (l *Log) first(now time.Time, topic logTopic, waited time.Duration) bool {
+	quiet := logEvery
+	if waited >= backOffAfter {
+		quiet = min(waited/2, maxLogEvery)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	old := func(_ logTopic, at time.Time) bool { return now.Sub(at) >= logEvery }
 	if now.Sub(l.swept) >= logEvery {
 		l.swept = now
-		maps.DeleteFunc(l.recent, old)
+		maps.DeleteFunc(l.recent, func(_ logTopic, r lastRecord) bool { return !now.Before(r.until) })
 	}
-	if at, ok := l.recent[topic]; ok && !old(topic, at) {
+	last, ok := l.recent[topic]
+	if ok && now.Sub(last.at) < quiet {
 		return false
 	}
-	l.recent[topic] = now
+	l.recent[topic] = lastRecord{now, now.Add(min(max(waited, logEvery), maxLogEvery))}
 	return true
 }
 

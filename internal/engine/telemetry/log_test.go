@@ -26,7 +26,7 @@ func TestRepeatedMessagesAreDemoted(t *testing.T) {
 			{0, slog.LevelError, "a", true}, {0, slog.LevelError, "a", true}, {logEvery, slog.LevelInfo, "a", true},
 		} {
 			time.Sleep(step.after)
-			if _, got := l.NewRecord(t.Context(), step.level, "message", step.key); got != step.want {
+			if _, got := l.NewRecord(t.Context(), step.level, "message", step.key, 0); got != step.want {
 				t.Errorf("step %d: enabled = %v, want %v", i, got, step.want)
 			}
 		}
