@@ -20,12 +20,13 @@ func OnNewLeader(fn func(label string)) Option {
 }
 
 // Preferred sets a candidate's priority in [Locker.Elect]. All candidates must set it: true where
-// the leader should run whenever possible, and false elsewhere. When a preferred candidate is
-// waiting, a non-preferred leader's context is canceled within about a second. Once its fn
-// returns, the preferred candidate takes over and the former leader campaigns again.
+// the leader should run whenever possible, and false elsewhere. Once a preferred candidate has waited
+// for 4 s and the stores respond to it, a non-preferred leader's context is canceled within about a
+// second. When its fn returns, the preferred candidate takes over and the former leader campaigns again.
 //
-// A waiting preferred candidate holds the lock KEY#preferred. If it crashes meanwhile, other
-// candidates may yield to it for up to a TTL.
+// The preferred candidate announces itself by holding the lock KEY#preferred. If it does not take over,
+// another candidate leads after a few seconds, and makes it wait for a minute. If it crashes soon after
+// taking over, the next leader makes every preferred candidate wait that long, for ten minutes.
 func Preferred(yes bool) Option {
 	return Option{"Preferred", true, func(s *settings) {
 		s.preference = election.Yields
@@ -37,7 +38,8 @@ func Preferred(yes bool) Option {
 
 // Elect campaigns for leadership of key until ctx is done. Each time this candidate is elected,
 // Elect calls fn with a context that is canceled when leadership is lost or ctx is done. It
-// resigns only after fn has returned.
+// resigns only after fn has returned. If renewals fail, fn has the [Margin] to stop before another
+// candidate can be elected. With the defaults, that is 3 s, and a leader survives an outage of 6 s.
 //
 // If fn returns while the candidate is still the leader, Elect returns fn's error. After losing
 // leadership, it campaigns again. When ctx is done, it returns ctx's error joined with that of the
@@ -61,15 +63,23 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	}
 	e := &candidacy{locker: l, key: key, options: options}
 	defer e.decline(ctx, nil) // OnNewLeader may have panicked
-	reading := withReadLimit(ctx, b.readLimit(&s, 0))
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
-		Acquire: e.campaign,
-		Lead:    func(ctx context.Context, lease *Lease) (bool, error) { return e.lead(ctx, lease, fn) },
-		Decline: e.decline,
-		Hold:    l.holdPreference,
-		IsHeld:  func(_ context.Context, key string) bool { _, err := l.Leader(reading, key); return err == nil },
-		Watch:   func(ctx context.Context, key string, changed func(string)) { _ = l.watchHolder(ctx, key, &s, changed) },
+		Acquire:      e.campaign,
+		Lead:         func(ctx context.Context, lease *Lease) (bool, error) { return e.lead(ctx, lease, fn) },
+		Decline:      e.decline,
+		Hold:         l.holdPreference,
+		FollowsCrash: func(lease *Lease) bool { return lease.Previous() == PreviousExpired },
+		Owner: func(ctx context.Context, key string) string {
+			holder, _ := l.leader(withReadLimit(ctx, b.readLimit(&s, 0)), key)
+			return holder.Owner
+		},
+		WatchLabel: func(ctx context.Context, key string, changed func(string)) {
+			_ = l.watchHolder(ctx, key, &s, labelOf, changed)
+		},
+		WatchOwner: func(ctx context.Context, key string, changed func(string)) {
+			_ = l.watchHolder(ctx, key, &s, ownerOf, changed)
+		},
 	}
 	return c.Run(ctx)
 }
@@ -91,6 +101,7 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 		return nil, b.opError(s.op, e.key, err)
 	}
 	s.mode = ModeExclusive
+	Margin(fifthOfTTL).apply(&s)
 	if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
 		s.onHolder = onHolder
 	}
@@ -120,23 +131,19 @@ func (e *candidacy) decline(ctx context.Context, _ *Lease) {
 }
 
 // holdPreference holds the lock that announces a preferred candidate until ctx is done or the
-// Locker is closed. It acquires the lock again after any failure or loss. No work is done under
-// the lock, so the Locker's defaults that limit waiting and holding do not apply.
-func (l *Locker) holdPreference(ctx context.Context, key string) {
-	for {
-		s := *l.callDefaults()
-		s.wait, s.failOnOutage, s.mode = -1, false, ModeExclusive
-		if lease, err := l.internalCall(ctx, &s).await(ctx, key); err == nil {
-			select {
-			case <-ctx.Done():
-			case <-lease.Context().Done():
-			}
-			_ = lease.Release(ctx) // the Locker retries a release that fails
+// lock is lost, and reports whether to try again. No work is done under the lock, so the Locker's
+// defaults that limit waiting and holding do not apply.
+func (l *Locker) holdPreference(ctx context.Context, key string) (again bool) {
+	s := *l.callDefaults()
+	s.wait, s.failOnOutage, s.mode = -1, false, ModeExclusive
+	if lease, err := l.internalCall(ctx, &s).await(ctx, key); err == nil {
+		select {
+		case <-ctx.Done():
+		case <-lease.Context().Done():
 		}
-		if l.isClosed() || !delay.Sleep(ctx, watchInterval) {
-			return
-		}
+		_ = lease.Release(ctx) // the Locker retries a release that fails
 	}
+	return !l.isClosed() && delay.Sleep(ctx, watchInterval)
 }
 
 // watchInterval is the polling interval of WatchLeader.
@@ -150,8 +157,8 @@ const watchInterval = time.Second
 // The error matches [ErrNotHeld] if there is no leader, [ErrNoQuorum] if too few stores responded
 // or they disagree, as during a handover, and [ErrMismatch] on a configuration mismatch.
 func (l *Locker) Leader(ctx context.Context, key string) (string, error) {
-	label, err := l.leaderLabel(ctx, key)
-	return display.LabelText(label), err
+	holder, err := l.leader(ctx, key)
+	return display.LabelText(holder.Label), err
 }
 
 // WatchLeader calls fn with the result of [Locker.Leader] immediately, and then within about a
@@ -169,16 +176,19 @@ func (l *Locker) WatchLeader(ctx context.Context, key string, fn func(leader str
 	if err != nil {
 		return b.opError("watch", key, err)
 	}
-	return l.watchHolder(ctx, key, l.callDefaults(), func(label string) { fn(display.LabelText(label)) })
+	return l.watchHolder(ctx, key, l.callDefaults(), labelOf, func(label string) { fn(display.LabelText(label)) })
 }
 
-// watchHolder is WatchLeader with the whole label, for a call with the settings s.
-func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, changed func(label string)) error {
+func labelOf(h Holder) string { return h.Label }
+func ownerOf(h Holder) string { return h.Owner }
+
+// watchHolder is WatchLeader for a call with the settings s. identify selects what it reports of the holder.
+func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, identify func(Holder) string, changed func(string)) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last, known, timeouts := "", false, 0
 	for !l.isClosed() {
-		label, err := l.leaderLabel(withReadLimit(ctx, l.backend().readLimit(s, timeouts)), key)
+		holder, err := l.leader(withReadLimit(ctx, l.backend().readLimit(s, timeouts)), key)
 		if timeouts++; !isTimeout(err) {
 			timeouts = 0
 		}
@@ -189,9 +199,9 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, chang
 		case errors.Is(err, ErrNoQuorum): // may be transient
 		case err != nil && !errors.Is(err, ErrNotHeld):
 			return err
-		case label != last || !known:
-			last, known = label, true
-			changed(label)
+		case identify(holder) != last || !known:
+			last, known = identify(holder), true
+			changed(last)
 		}
 		select {
 		case <-tick.C:
@@ -203,38 +213,38 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, chang
 	return l.backend().opError("watch", key, ErrClosed)
 }
 
-// leaderLabel returns the label of the writer that holds key. Errors are those of Leader.
-func (l *Locker) leaderLabel(ctx context.Context, key string) (label string, err error) {
+// leader returns the writer that holds key. Errors are those of Leader.
+func (l *Locker) leader(ctx context.Context, key string) (holder Holder, err error) {
 	err = l.onCurrentSet(ctx, func(b *backend) (err error) {
-		label, err = b.leaderLabel(ctx, key)
+		holder, err = b.leader(ctx, key)
 		return err
 	})
-	return label, err
+	return holder, err
 }
 
-func (b *backend) leaderLabel(ctx context.Context, key string) (string, error) {
+func (b *backend) leader(ctx context.Context, key string) (Holder, error) {
 	err := b.require(ctx)
 	if err == nil {
 		err = b.inspectable()
 	}
 	if err != nil {
-		return "", b.opError("inspect", key, err)
+		return Holder{}, b.opError("inspect", key, err)
 	}
 	status, err := b.inspectHolders(ctx, key)
 	if err != nil {
-		return "", err
+		return Holder{}, err
 	}
 	for _, s := range status.Stores {
 		for _, h := range s.State.Holders {
 			if status.Verdict == VerdictHeld && h.Owner == status.Owner {
-				return h.Label, nil
+				return h, nil
 			}
 		}
 	}
 	if status.Verdict != VerdictUnknown {
-		return "", b.opError("inspect", key, ErrNotHeld)
+		return Holder{}, b.opError("inspect", key, ErrNotHeld)
 	}
-	return "", b.inspectionError(ctx, "inspect", key, status)
+	return Holder{}, b.inspectionError(ctx, "inspect", key, status)
 }
 
 // inspectionError explains why the responses in status do not settle who holds key.

@@ -131,9 +131,9 @@ func (l *Lease) apply(now clock.Instant, n core.Notice) {
 		l.backend().quarantine.CheckAll(now) // covers programs that hold locks without acquiring new ones
 		l.emit(Event{Kind: EventRenewed, Left: q.Until().Sub(now)})
 	case core.NoticeRenewFailed:
-		l.emit(Event{Kind: EventRenewFailed, Err: l.votesError("extend", ErrNoQuorum), Left: q.Until().Sub(now)})
+		l.emit(Event{Kind: EventRenewFailed, Err: l.votesError("extend", ErrNoQuorum), Left: l.machine.ExpiresAt().Sub(now)})
 	case core.NoticeExpiring:
-		l.emit(Event{Kind: EventExpiring, Left: q.Until().Sub(now)})
+		l.emit(Event{Kind: EventExpiring, Left: l.machine.ExpiresAt().Sub(now)})
 	case core.NoticeExtended:
 		l.completeRequest(n, func() error { return l.votesError("extend", ErrNoQuorum) })
 	case core.NoticeChanged:

@@ -88,7 +88,7 @@ func (m *member) peers(labels []string) map[string]*big.Int {
 func (m *member) announce(ctx, running context.Context) {
 	// No work is done under this lock, so the options that limit waiting and holding do not apply.
 	options := slices.Concat(m.options, []quorum.Option{quorum.Shared(), quorum.WaitForever(), quorum.Wait(announceWait),
-		quorum.MaxHold(0), quorum.MinHold(0), quorum.Heartbeat(0)})
+		quorum.MaxHold(0), quorum.MinHold(0), quorum.Heartbeat(0), quorum.Margin(0)})
 	var renewEvery time.Duration // zero selects a third of the TTL
 	var lease *quorum.Lease
 	var published string

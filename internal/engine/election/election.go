@@ -22,8 +22,6 @@ const (
 // PreferredSuffix names the lock that a waiting preferred candidate holds.
 const PreferredSuffix = "#preferred"
 
-var errPreempted = errors.New("quorum: preempted by a preferred candidate")
-
 // Candidate is one participant in an election. L is the type of a lease on Key.
 type Candidate[L any] struct {
 	Key        string
@@ -40,12 +38,19 @@ type Candidate[L any] struct {
 	Lead func(ctx context.Context, lease L) (lost bool, err error)
 	// Decline releases a lease under which no work was done.
 	Decline func(ctx context.Context, lease L)
-	// Hold acquires a lock and holds it until ctx is done.
-	Hold func(ctx context.Context, key string)
-	// IsHeld reports whether a lock is known to be held.
-	IsHeld func(ctx context.Context, key string) bool
-	// Watch reports the label of a lock's holder, or "", and each change of it until ctx is done.
-	Watch func(ctx context.Context, key string, changed func(label string))
+	// FollowsCrash reports whether the previous holder's lease expired.
+	FollowsCrash func(lease L) bool
+	// Hold acquires a lock and holds it until ctx is done or it is lost. It reports whether to try again.
+	Hold func(ctx context.Context, key string) (again bool)
+	// Owner identifies the acquisition that is known to hold a lock, or returns "".
+	Owner func(ctx context.Context, key string) string
+	// WatchLabel reports the label of a lock's holder, or "", and each change of it until ctx is done.
+	// It reports nothing while too few stores respond.
+	WatchLabel func(ctx context.Context, key string, changed func(label string))
+	// WatchOwner is like WatchLabel for the result of Owner.
+	WatchOwner func(ctx context.Context, key string, changed func(owner string))
+
+	handover handover // only the goroutine of Run uses it
 
 	mu      sync.Mutex // held during calls of OnLeader
 	leads   bool       // this candidate is the leader
@@ -69,64 +74,65 @@ func (c *Candidate[L]) Run(ctx context.Context) error {
 // term waits for leadership and leads once. It reports whether to campaign again, which is the
 // case after losing leadership or being preempted.
 func (c *Candidate[L]) term(ctx context.Context) (again bool, err error) {
-	lease, err := c.campaign(ctx)
+	lease, err := c.awaitTerm(ctx)
 	if err != nil {
-		return false, err
-	}
-	if err := ctx.Err(); err != nil {
-		c.Decline(ctx, lease)
 		return false, err
 	}
 	term, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	if c.Preference == Yields {
-		if c.IsHeld(ctx, c.Key+PreferredSuffix) {
-			c.Decline(ctx, lease)
-			c.yield(ctx)
-			return true, nil
-		}
-		// ends with the term
-		go c.Watch(term, c.Key+PreferredSuffix, func(label string) {
-			if label != "" {
-				end(errPreempted)
-			}
-		})
+		go c.awaitPreemption(term, c.handover, end) // ends with the term
 	}
 	c.lead()
 	lost, err := c.Lead(term, lease)
 	c.follow()
-	if context.Cause(term) == errPreempted {
-		c.yield(ctx)
+	if by := (*preemption)(nil); ctx.Err() == nil && errors.As(context.Cause(term), &by) {
+		c.handover.begin(by.announcement)
 		return true, err
 	}
 	return lost, err
 }
 
-// campaign blocks until the candidate is elected.
-func (c *Candidate[L]) campaign(ctx context.Context) (L, error) {
-	campaigning, cancel := context.WithCancel(ctx)
+// awaitTerm blocks until the candidate may lead, and reports the other leaders meanwhile.
+func (c *Candidate[L]) awaitTerm(ctx context.Context) (none L, _ error) {
+	observing, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer cancel()
 	if c.OnLeader != nil {
-		watch.Go(func() { c.Watch(campaigning, c.Key, c.observeLeader) })
+		watch.Go(func() { c.WatchLabel(observing, c.Key, c.observeLeader) }) // ends with observing
 	}
-	if c.Preference == Preferred {
-		// ends when the campaign is over and the stores have acknowledged the release
-		go c.Hold(campaigning, c.Key+PreferredSuffix)
+	for {
+		c.yield(ctx)
+		lease, err := c.campaign(ctx)
+		if err != nil {
+			return none, err
+		}
+		if err := ctx.Err(); err != nil {
+			c.Decline(ctx, lease)
+			return none, err
+		}
+		if c.Preference != Yields {
+			return lease, nil
+		}
+		announcement := c.Owner(ctx, c.Key+PreferredSuffix)
+		c.handover.judge(announcement, c.FollowsCrash(lease))
+		if announcement == "" || c.handover.doubts(announcement) {
+			return lease, nil
+		}
+		c.Decline(ctx, lease)
+		c.handover.begin(announcement)
 	}
-	return c.Acquire(ctx, c.observeLeader)
 }
 
-// yield waits until the preferred candidate has been elected or has gone away.
-func (c *Candidate[L]) yield(ctx context.Context) {
-	waiting, cancel := context.WithCancel(ctx)
+// campaign blocks until the candidate is elected.
+func (c *Candidate[L]) campaign(ctx context.Context) (L, error) {
+	campaigning, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.Watch(waiting, c.Key+PreferredSuffix, func(label string) {
-		if label == "" {
-			cancel()
-		}
-	})
+	if c.Preference == Preferred {
+		go c.announce(campaigning) // ends when the campaign is over and the stores have acknowledged the release
+	}
+	return c.Acquire(ctx, c.observeLeader)
 }
 
 // lead records that this candidate is the leader.

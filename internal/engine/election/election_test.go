@@ -13,9 +13,10 @@ func newCandidate(lead func(ctx context.Context, term int) (bool, error)) *Candi
 	term := 0
 	return &Candidate[int]{
 		Key: "k", Label: "me", Lead: lead,
-		Acquire: func(context.Context, func(string)) (int, error) { term++; return term, nil },
-		IsHeld:  func(context.Context, string) bool { return false },
-		Watch:   func(ctx context.Context, _ string, _ func(string)) { <-ctx.Done() },
+		Acquire:      func(context.Context, func(string)) (int, error) { term++; return term, nil },
+		FollowsCrash: func(int) bool { return false },
+		Owner:        func(context.Context, string) string { return "" },
+		WatchLabel:   func(ctx context.Context, _ string, _ func(string)) { <-ctx.Done() },
 	}
 }
 
@@ -53,7 +54,7 @@ func TestLeaderYieldsToAPreferredCandidate(t *testing.T) {
 		})
 		c.Preference = Yields
 		// A preferred candidate waits during the second second.
-		c.Watch = func(ctx context.Context, key string, changed func(string)) {
+		c.WatchOwner = func(ctx context.Context, key string, changed func(string)) {
 			for ; ctx.Err() == nil && key == "k"+PreferredSuffix; time.Sleep(100 * time.Millisecond) {
 				changed(map[bool]string{true: "other"}[time.Since(start)/time.Second == 1])
 			}

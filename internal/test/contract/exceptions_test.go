@@ -38,7 +38,6 @@ var documented = []struct {
 		"Observers see both locks of a slot that is held"},
 	{cells{elects, "ErrNotRun"}, "elect.go", "Options and other errors are as for Locker.Acquire"},
 	{cells{elects, "ForceReported MaxHoldReported"}, "elect.go", "After losing leadership, it campaigns again"},
-	{cells{"ElectPreferred", "CrashedWaiter"}, "elect.go", "If it crashes meanwhile, other candidates may yield to it for up to a TTL"},
 	{cells{"Once Tick", "ForceReported MaxHoldReported"}, "once.go", "Once returns nil if fn succeeds"},
 	{cells{"Tick", "FailOnOutage FailOnOutageHung"}, "mw/tick.go", "Tick retries for up to five minutes from the start of an outage"},
 	{cells{"Tick", "WaitSlow"}, "mw/tick.go", "It first reads the holder and the job's history"},

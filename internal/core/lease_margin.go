@@ -1,0 +1,45 @@
+package core
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
+
+// A lease with a margin ends that long before its votes may expire, so that its holder has time to stop.
+
+// adoptMargin applies the configured margin to the validity that a round has just confirmed. Move does
+// not, because the validity may still be that of a shorter TTL.
+func (l *Lease) adoptMargin() {
+	l.margin = min(l.cfg.Margin, l.q.TTL()/2)
+}
+
+// currentMargin is zero for a provisional lease, under which no work is done.
+func (l *Lease) currentMargin() time.Duration {
+	if l.provisional {
+		return 0
+	}
+	return l.margin
+}
+
+// ExpiresAt returns when the lease is lost unless it is renewed.
+func (l *Lease) ExpiresAt() clock.Instant { return l.q.Until().Add(-l.currentMargin()) }
+
+// expiringLead returns how long before the end of validity NoticeExpiring is due. The margin never
+// moves the notice ahead of the timeout of the first renewal, because healthy leases would then emit it.
+func (l *Lease) expiringLead() time.Duration {
+	margin := l.currentMargin()
+	if margin == 0 {
+		return l.cfg.Expiring
+	}
+	overdue := l.q.TTL() - l.q.drift(l.q.TTL()) - l.cfg.RenewEvery - l.cfg.CallLimit
+	return max(l.cfg.Expiring, min(l.cfg.Expiring+margin, overdue))
+}
+
+// beforeMargin shortens the pause after a failed round, so that the lease uses the time that its margin leaves.
+func (l *Lease) beforeMargin(now clock.Instant, pause time.Duration) time.Duration {
+	if l.currentMargin() == 0 {
+		return pause
+	}
+	return min(pause, max(l.ExpiresAt().Sub(now)/4, l.cfg.BackoffMin))
+}

@@ -1,0 +1,100 @@
+package election
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
+)
+
+// A leader that steps down for a candidate that crashes leaves the election without a leader for a TTL.
+// A preferred candidate therefore announces itself only after a probation. It cannot know about its
+// earlier crashes, so the other candidates demand more evidence once a handover has failed.
+//
+// An announcement is one acquisition of KEY#preferred, and is identified by its owner.
+
+const (
+	probation     = 4 * time.Second // how long a preferred candidate waits before it announces itself
+	longProbation = time.Minute     // how long a doubted announcement must last before the leader steps down
+
+	headStart    = 2 * time.Second  // how long a candidate that has stepped down stays out of the election
+	absentWithin = 10 * time.Second // if it wins again this soon, the announced candidate has not taken over
+	crashWithin  = 2 * time.Minute  // if it succeeds a crashed leader this soon, that may be a crash loop
+	crashMemory  = 10 * time.Minute // how long it then doubts every announcement
+)
+
+// preemption is the cause of a term that ended for a preferred candidate.
+type preemption struct{ announcement string }
+
+func (*preemption) Error() string { return "quorum: preempted by a preferred candidate" }
+
+// handover is what a candidate knows about the last time that it gave way to a preferred one.
+type handover struct {
+	to         string    // the announcement
+	at         time.Time // zero once the outcome is known
+	absent     string    // an announcement whose candidate did not take over
+	doubtUntil time.Time
+}
+
+func (h *handover) begin(announcement string) { h.to, h.at = announcement, time.Now() }
+
+// judge records the outcome when the candidate has won the lock again. announcement is the current one.
+func (h *handover) judge(announcement string, followsCrash bool) {
+	if h.at.IsZero() {
+		return
+	}
+	switch since := time.Since(h.at); {
+	case announcement == h.to && since < absentWithin:
+		h.absent = announcement
+	case followsCrash && since < crashWithin:
+		h.doubtUntil = time.Now().Add(crashMemory)
+	}
+	h.at = time.Time{}
+}
+
+// doubts reports whether an announcement must last for longProbation.
+func (h *handover) doubts(announcement string) bool {
+	return announcement == h.absent || time.Now().Before(h.doubtUntil)
+}
+
+// announce holds KEY#preferred from the end of the probation until ctx is done. A candidate that
+// receives no responses could not lead, although its requests may take the lock, so it reads first.
+func (c *Candidate[L]) announce(ctx context.Context) {
+	for again := delay.Sleep(ctx, probation); again; {
+		reading, responded := context.WithCancel(ctx)
+		c.WatchOwner(reading, c.Key, func(string) { responded() })
+		responded()
+		again = ctx.Err() == nil && c.Hold(ctx, c.Key+PreferredSuffix)
+	}
+}
+
+// awaitPreemption calls end when the leader must step down, and returns when term is done.
+func (c *Candidate[L]) awaitPreemption(term context.Context, h handover, end context.CancelCauseFunc) {
+	stop := func() bool { return false }
+	defer func() { stop() }()
+	c.WatchOwner(term, c.Key+PreferredSuffix, func(announcement string) {
+		stop()
+		switch {
+		case announcement == "":
+		case h.doubts(announcement):
+			stop = time.AfterFunc(longProbation, func() { end(&preemption{announcement}) }).Stop
+		default:
+			end(&preemption{announcement})
+		}
+	})
+}
+
+// yield gives the preferred candidate a head start if a handover has just begun. That is enough, because
+// it is ahead in the stores' queues, and polls about once a second if there are none.
+func (c *Candidate[L]) yield(ctx context.Context) {
+	if c.handover.at.IsZero() {
+		return
+	}
+	waiting, cancel := context.WithTimeout(ctx, headStart)
+	defer cancel()
+	c.WatchOwner(waiting, c.Key+PreferredSuffix, func(announcement string) {
+		if announcement == "" {
+			cancel()
+		}
+	})
+}
