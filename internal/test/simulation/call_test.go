@@ -24,6 +24,7 @@ const (
 const (
 	minHold           = 2 * time.Second
 	maxHold           = 4 * time.Second
+	margin            = 600 * time.Millisecond // it fits the shortest TTL
 	heartbeatInterval = 3 * time.Second
 	stopLimit         = 2 * time.Second // the longest time that a function takes to return after cancellation
 )
@@ -43,7 +44,7 @@ type call struct {
 	slots   int
 	failing bool // its job returns an error
 	// These report which options are set.
-	timeout, noRenew, heartbeat, minHold, maxHold bool
+	timeout, noRenew, heartbeat, minHold, maxHold, margin bool
 
 	// history.mu guards the remaining fields.
 	span
@@ -96,6 +97,23 @@ func (k *call) drawOptions() {
 	}
 	k.minHold = k.maybeAdd(useMinHold, quorum.MinHold(minHold))
 	k.maxHold = k.maybeAdd(useMaxHold, quorum.MaxHold(maxHold))
+	// A separate stream leaves the rest of the scenario as it is.
+	if k.margin = s.on.sometimes(newRandom(^r.state.Load()), useMargin, 2); k.margin {
+		k.options = append(k.options, quorum.Margin(margin))
+	}
+}
+
+// marginOf returns the approximate margin of a new lease of the call.
+func (k *call) marginOf(lease *quorum.Lease) time.Duration {
+	switch {
+	case k.margin:
+		return margin
+	case k.noRenew:
+		return 0
+	case k.workload == workElect || k.workload == workPartition:
+		return lease.Remaining() * 26 / 100 // a fifth of the TTL, which includes the drift allowance
+	}
+	return 0
 }
 
 // drawHolderOptions selects the options that need the cooperation of the holder.

@@ -50,7 +50,9 @@ var (
 	excuseNoRenew = permit("NoRenew", "options.go",
 		"The lease expires after its TTL unless the holder calls Lease.Extend.")
 	excuseYield = permit("preferred candidate", "docs/guide/primitives.md",
-		"If a preferred candidate is waiting and the leader is not preferred, the leader's context is canceled within about a second.")
+		"If a preferred candidate has waited for 4 s and the leader is not preferred, the leader's context is canceled within about a second.")
+	excuseFailedTakeover = permit("failed takeover", "docs/guide/primitives.md",
+		"If it fails to take over, or crashes soon afterwards, the next leader makes it wait for a minute.")
 	excuseTTLLimit = permit("TTL above MaxTTL", "options.go",
 		"The TTL must be at least every store's minimum and at most MaxTTL.")
 

@@ -77,7 +77,8 @@ const (
 	useAsync         feature = "async"
 	useLatency       feature = "latency"
 	useDrift         feature = "drift"
-	useCosts         feature = "costs"  // the stores differ in Limits.Cost
+	useCosts         feature = "costs" // the stores differ in Limits.Cost
+	useMargin        feature = "margin"
 	useLinger        feature = "linger" // the memory stores delay the next waiter's request until its turn
 	useNested        feature = "nested"
 	useStrategies    feature = "strategies"
@@ -152,6 +153,9 @@ func drawFeatures(r *random, strict bool) features {
 	}
 	if !newRandom(^r.state.Load()).oneIn(4) { // a separate stream leaves the rest of the scenario as it is
 		on[useLinger] = true
+	}
+	if newRandom(r.state.Load() + 1).oneIn(3) { // likewise
+		on[useMargin] = true
 	}
 	if strict {
 		on.makeStrict(r)
