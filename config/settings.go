@@ -22,7 +22,7 @@ type Settings struct {
 	newMaxTTL   time.Duration
 
 	ttl, maxTTL, renewEvery, wait, callLimit, releaseLimit, maxHold, minHold time.Duration
-	minBackoff, maxBackoff, expiring, heartbeat, driftFixed                  time.Duration
+	minBackoff, maxBackoff, expiring, margin, heartbeat, driftFixed          time.Duration
 	driftRate                                                                float64
 	order                                                                    quorum.Order
 	failOnOutage, noRenew, cluster, shared, preferred                        bool
@@ -64,6 +64,7 @@ var fields = map[string]func(*Settings) any{
 	"max_hold":       func(s *Settings) any { return &s.maxHold },
 	"min_hold":       func(s *Settings) any { return &s.minHold },
 	"expiring":       func(s *Settings) any { return &s.expiring },
+	"margin":         func(s *Settings) any { return &s.margin },
 	"heartbeat":      func(s *Settings) any { return &s.heartbeat },
 	"drift_rate":     func(s *Settings) any { return &s.driftRate },
 	"drift_fixed":    func(s *Settings) any { return &s.driftFixed },
@@ -191,7 +192,7 @@ func (s *Settings) leaseOptions() []quorum.Option {
 		quorum.TTL(s.ttl), quorum.RenewEvery(s.renewEvery), quorum.WaitForever(), quorum.AskOrder(s.order),
 		quorum.Backoff(s.minBackoff, s.maxBackoff), quorum.CallLimit(s.callLimit),
 		quorum.MinHold(s.minHold), quorum.MaxHold(s.maxHold), quorum.Expiring(s.expiring), quorum.Label(s.label),
-		quorum.Heartbeat(s.heartbeat),
+		quorum.Heartbeat(s.heartbeat), quorum.Margin(s.margin),
 	}
 	if s.noRenew {
 		options = append(options, quorum.NoRenew())

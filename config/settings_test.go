@@ -34,6 +34,16 @@ func TestAdvancedSettingsTakeEffect(t *testing.T) {
 	}
 }
 
+func TestMarginSettingFitsEveryTTL(t *testing.T) {
+	r := resource(t, load(t, write(t, "locks.yaml", "stores: memory://a\nmargin: 5s\n")), "default")
+	if left := must(r.TryAcquire(t.Context(), "default")).Remaining(); left > 10*time.Second {
+		t.Errorf("%v left, want the TTL of 15s less the margin", left)
+	}
+	if left := must(r.TryAcquire(t.Context(), "short", quorum.TTL(4*time.Second))).Remaining(); left > 3*time.Second {
+		t.Errorf("%v left, want about two thirds of the TTL of 4s", left)
+	}
+}
+
 // The table in docs/reference/configuration.md must list every option and setting with its default.
 func TestAllSettingsAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/reference/configuration.md")

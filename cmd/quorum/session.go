@@ -94,7 +94,7 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, common *storeFlags
 		return nil, err
 	}
 	configured := settings.Options("ttl", "max_ttl", "order", "wait", "fail_on_outage", "min_hold", "shared", "label", // set by flags
-		"renew_every", "no_renew", "expiring", "heartbeat") // the CLI controls renewal
+		"renew_every", "no_renew", "expiring", "margin", "heartbeat") // the CLI controls renewal
 	ttls := []quorum.Option{quorum.TTL(min(cmp.Or(ttl, flags.MaxTTL), flags.MaxTTL)), quorum.MaxTTL(flags.MaxTTL)}
 	locker, err := quorum.New(store, slices.Concat(configured, ttls, limits, options)...)
 	if err != nil {

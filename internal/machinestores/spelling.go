@@ -4,7 +4,7 @@ import "strings"
 
 // SettingNames lists the settings of package config in alphabetical order.
 var SettingNames = []string{
-	"call_limit", "cluster", "drift_fixed", "drift_rate", "expiring", "fail_on_outage", "heartbeat", "in_flight", "label",
+	"call_limit", "cluster", "drift_fixed", "drift_rate", "expiring", "fail_on_outage", "heartbeat", "in_flight", "label", "margin",
 	"max_backoff", "max_hold", "max_ttl", "min_backoff", "min_hold", "new_max_ttl", "new_stores", "new_strategy", "no_renew",
 	"order", "preferred", "release_limit", "renew_every", "shared", "stores", "strategy", "ttl", "wait",
 }
