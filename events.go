@@ -40,7 +40,7 @@ const (
 	EventPromoted                        // a shared lease became exclusive, with a new Token: Left, Label of this holder
 	EventDemoted                         // an exclusive lease became shared
 	EventChange                          // a membership change made progress: Stage; Left while leases of the old set may be valid
-	EventStoreRecovered                  // a store is healthy again after EventStoreFailed: Took since then, Failures
+	EventStoreRecovered                  // a store responds and votes again after EventStoreFailed: Took since then, Failures
 	EventHandedOver                      // Marshal handed a lease over; the lock stays held: Took, since it was acquired
 )
 
@@ -158,8 +158,9 @@ func (r *eventReports) emitRecovery(n recovery.Notice) {
 	r.emit(Event{Kind: kinds[n.Kind], Store: n.Store, Left: n.Left, Err: n.Err})
 }
 
-// storeResponded emits the events for a response from store s.
-func (r *eventReports) storeResponded(now clock.Instant, s Store, health *telemetry.Health, err error) {
+// storeResponded emits the events for a response from store s, and reports whether the store has
+// stopped failing. The caller then calls storeRecovered once the store votes.
+func (r *eventReports) storeResponded(now clock.Instant, s Store, health *telemetry.Health, err error) (recovering bool) {
 	switch OutcomeOf(err) {
 	case OutcomeTwin:
 		if health.NewDuplicate() {
@@ -172,10 +173,16 @@ func (r *eventReports) storeResponded(now clock.Instant, s Store, health *teleme
 	case OutcomeQuarantined: // it responds but has not recovered
 		r.advise(s, health)
 	default:
-		if lasted, count, recovered := health.Succeeded(now); recovered {
-			r.emit(Event{Kind: EventStoreRecovered, Store: s.Name(), Took: lasted, Failures: count})
-		}
 		r.advise(s, health)
+		return health.Recovering(now)
+	}
+	return false
+}
+
+// storeRecovered reports the recovery of a store that votes, unless it has failed again.
+func (r *eventReports) storeRecovered(now clock.Instant, s Store, health *telemetry.Health) {
+	if lasted, count, recovered := health.Succeeded(now); recovered {
+		r.emit(Event{Kind: EventStoreRecovered, Store: s.Name(), Took: lasted, Failures: count})
 	}
 }
 

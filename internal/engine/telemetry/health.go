@@ -46,6 +46,16 @@ func (h *Health) Failed(now clock.Instant) (count int, due bool) {
 	return count, due
 }
 
+// Recovering reports whether a success would now end a period of failures.
+func (h *Health) Recovering(now clock.Instant) bool {
+	if !h.failing.Load() {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return now.Sub(h.last) >= recoveredAfter
+}
+
 // Succeeded records a success. If it ends a period of failures, Succeeded returns the length of
 // that period and the number of unreported failures.
 func (h *Health) Succeeded(now clock.Instant) (lasted time.Duration, count int, recovered bool) {

@@ -28,11 +28,13 @@ type history struct {
 	recent    []Change                        // most recent first
 }
 
-// holderObservation is the most recent observation of a holder.
+// holderObservation is the most recent observation of a holder that has had a quorum.
 type holderObservation struct {
 	Holder
 	at      time.Time
 	maxLeft time.Duration // the longest remaining time observed, which approximates the TTL
+
+	firstExpiry time.Duration // until the first of its votes expires
 }
 
 func (h *history) record(at time.Time, bad bool, format string, args ...any) {
@@ -84,12 +86,13 @@ func (h *history) vanished(list *quorum.Listing) []string {
 }
 
 // recordLock records how the previously observed holders of a key ended, and flags holders that are
-// not renewing.
-func (h *history) recordLock(at time.Time, status *quorum.Status, l *Lock) {
+// not renewing. need is the size of the smallest quorum.
+func (h *history) recordLock(at time.Time, status *quorum.Status, l *Lock, need int) {
 	before := h.held[status.Key]
 	delete(h.held, status.Key)
+	holders := currentHolders(status, l, before, need)
 	for _, old := range before {
-		if slices.ContainsFunc(l.Holders, func(now Holder) bool { return now.Owner == old.Owner }) {
+		if slices.ContainsFunc(holders, func(now Holder) bool { return now.Owner == old.Owner }) {
 			continue
 		}
 		forced, by := forcedBy(status, old.Owner)
@@ -100,12 +103,12 @@ func (h *history) recordLock(at time.Time, status *quorum.Status, l *Lock) {
 		switch passed := at.Sub(old.at); {
 		case forced:
 			h.record(at, true, "%s: forcibly acquired from %s by %s%s", l.Name, old.displayName(), cmp.Or(by, "an unlabeled client"), next)
-		case status.Verdict != quorum.VerdictUnknown && old.Left <= passed && old.Left < old.maxLeft/2:
+		case status.Verdict != quorum.VerdictUnknown && old.firstExpiry <= passed && old.Left < old.maxLeft/2:
 			h.record(at, true, "%s: expired because %s did not renew it%s", l.Name, old.displayName(), next)
 		}
 	}
-	for _, now := range l.Holders {
-		s := &holderObservation{now, at, now.Left}
+	for _, now := range holders {
+		s := &holderObservation{now, at, now.Left, firstExpiry(status, now)}
 		if i := slices.IndexFunc(before, func(old *holderObservation) bool { return old.Owner == now.Owner }); i >= 0 {
 			s.maxLeft = max(now.Left, before[i].maxLeft)
 		}
@@ -114,6 +117,31 @@ func (h *history) recordLock(at time.Time, status *quorum.Status, l *Lock) {
 		}
 		h.held[status.Key] = append(h.held[status.Key], s)
 	}
+}
+
+// currentHolders returns the holders that have a quorum or, if too few stores respond, had one before.
+// Other votes are left over from a release or a failed attempt, so their expiry ends no lease.
+func currentHolders(status *quorum.Status, l *Lock, before []*holderObservation, need int) []Holder {
+	return slices.DeleteFunc(slices.Clone(l.Holders), func(h Holder) bool {
+		if status.Verdict == quorum.VerdictUnknown {
+			return !slices.ContainsFunc(before, func(old *holderObservation) bool { return old.Owner == h.Owner })
+		}
+		hasQuorum := l.Held && (h.Owner == status.Owner || (h.Shared && h.Votes >= need))
+		return !hasQuorum
+	})
+}
+
+// firstExpiry returns the time until the first of a holder's votes expires.
+func firstExpiry(status *quorum.Status, h Holder) time.Duration {
+	left := h.Left
+	for _, s := range status.Stores {
+		for _, vote := range s.State.Holders {
+			if vote.Owner == h.Owner {
+				left = min(left, vote.Left)
+			}
+		}
+	}
+	return left
 }
 
 func (h Holder) displayName() string { return cmp.Or(h.Label, "an unlabeled holder") }

@@ -180,7 +180,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 	w.update(func(now time.Time, s *Snapshot) {
 		for _, status := range ended {
 			l := newLock(status, now)
-			w.history.recordLock(now, status, &l)
+			w.history.recordLock(now, status, &l, s.Need)
 		}
 		for _, name := range vanished {
 			delete(w.history.held, name)
@@ -188,7 +188,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		s.Held, s.Locks = heldText(list, truncated), nil
 		for _, status := range list.Names {
 			l := newLock(status, now)
-			w.history.recordLock(now, status, &l)
+			w.history.recordLock(now, status, &l, s.Need)
 			if len(l.Holders) > 0 {
 				s.Locks = append(s.Locks, l)
 			}

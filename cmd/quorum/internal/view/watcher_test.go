@@ -144,6 +144,28 @@ func TestLossAndForceAreDetectedBetweenPolls(t *testing.T) {
 	})
 }
 
+// One store misses the release, and its vote expires later.
+func TestLeftoverVoteIsNotReportedAsAnExpiry(t *testing.T) {
+	for name, mode := range map[string][]quorum.Option{"exclusive": nil, "shared": {quorum.Shared()}} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, f *fixture) {
+				lease := f.acquire("report", append(mode, quorum.AskOrder(quorum.AllAtOnce))...)
+				if mode != nil {
+					f.acquire("report", mode...)
+				}
+				f.after(3 * time.Second)
+				f.faulty[2].Set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Fail(context.DeadlineExceeded)))
+				if err := lease.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if s := f.after(30 * time.Second); len(s.Recent) > 0 {
+					t.Errorf("changes = %q, want none", changeLog(s))
+				}
+			})
+		})
+	}
+}
+
 // Once a hung store is detected, the others are polled without delay, and the hung store is probed
 // by one call at a time.
 func TestHungStoreDoesNotDelayPolling(t *testing.T) {
