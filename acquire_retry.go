@@ -18,7 +18,7 @@ const (
 	// too many stores from voting. Otherwise a nightly job would run into them every night.
 	retryRecovered
 	// retryAllStores follows an attempt that may not wait, if this process has just released the lock
-	// and slow stores still report it as held.
+	// or abandoned an attempt, and slow stores still report it as held.
 	retryAllStores
 	// retryMoved follows an attempt that a membership change may have interrupted; see onCurrentSet.
 	retryMoved
@@ -63,7 +63,7 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 		again = a.prepareRetry()
 	}
 	err := a.finalError()
-	if a.interruption != nil { // otherwise the lease has reported its own failure
+	if a.interruption != nil || a.pending.rejection != nil { // otherwise the lease has reported its own failure
 		a.pending.failed.reportFailure(err)
 	}
 	return a.lease, err
@@ -80,6 +80,9 @@ func (a *acquisition) runOn(b *backend) (interruption error) {
 	a.settings = a.settings.limitTTL(b.ttlLimit())
 	previous := a.err
 	a.lease, a.err = b.acquireOnce(a.ctx, a.key, a.settings, a.pending)
+	if p := a.pending; p.rejection != nil && b.blockedByLeftovers(p.rejection) {
+		a.err = withReasons(p.rejection, func(e *OpError) { e.reasons = append([]error{errLeftovers}, e.reasons[1:]...) })
+	}
 	if a.pending.undecided && errors.Is(previous, ErrHeld) { // the previous lease has the latest result
 		a.err = withEndCause(previous, context.DeadlineExceeded)
 	}

@@ -22,7 +22,8 @@ func ExampleMessage() {
 	}
 	defer locks.Close(context.Background())
 
-	handle := mw.Message(locks, func(o Order) (string, error) { return "order:" + o.ID, nil }, mw.Requeue)(
+	// Unlike mw.Requeue, mw.Wait does not use up a broker's delivery limit while the key is held.
+	handle := mw.Message(locks, func(o Order) (string, error) { return "order:" + o.ID, nil }, mw.Wait)(
 		func(ctx context.Context, o Order) error {
 			fmt.Println("charging order", o.ID, "with a fencing token:", mw.Lease(ctx).Token() > 0) // use the fencing token for writes
 			return nil

@@ -30,14 +30,16 @@ type Busy uint8
 
 // The policies for held keys.
 const (
-	// Requeue returns [ErrBusy], so that the message is delivered again.
+	// Requeue returns [ErrBusy], so that the message is delivered again. Each delivery counts toward
+	// the broker's delivery limit, if it has one.
 	Requeue Busy = iota
 	// Drop returns nil, so that the message is acknowledged without being handled. It can lose a
 	// message: if a consumer crashes or shuts down while handling one, the broker may redeliver it
 	// while that consumer's lock is still held. Use Drop only if a later message makes up for a lost
 	// one, as with requests to refresh a cache.
 	Drop
-	// Wait waits for the lock until the context is canceled, and then returns [ErrBusy].
+	// Wait waits for the lock until the context is canceled, and then returns [ErrBusy]. It is the
+	// safest policy if the broker limits deliveries.
 	Wait
 )
 
@@ -57,6 +59,9 @@ type Handler[M any] func(ctx context.Context, message M) error
 //
 // Regardless of busy, an error matching [quorum.ErrNoQuorum] means that too few stores responded
 // and the message was not handled.
+//
+// A deduplicator belongs inside the handler, and must record a message only once it is handled.
+// Otherwise it discards the redelivery of a message that was busy or lost its lock.
 func Message[M any](locks *quorum.Locker, key func(M) (string, error), busy Busy, options ...quorum.Option) func(Handler[M]) Handler[M] {
 	if busy != Wait {
 		options = append([]quorum.Option{quorum.Wait(0)}, options...)
@@ -79,7 +84,7 @@ func Message[M any](locks *quorum.Locker, key func(M) (string, error), busy Busy
 				return failed
 			case began || !errors.Is(err, quorum.ErrHeld):
 				return err
-			case busy == Drop:
+			case busy == Drop && quorum.Held(ctx, name) != nil: // the caller's own lease is not another owner
 				return nil
 			}
 			return errors.Join(ErrBusy, err)

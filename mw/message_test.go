@@ -166,3 +166,38 @@ func TestMessageIsHandledAlthoughTheReleaseFails(t *testing.T) {
 		}
 	})
 }
+
+func TestDropDoesNotAcknowledgeAMessageThatNobodyHandled(t *testing.T) {
+	for name, faults := range map[string][]storetest.Fault{
+		"slow stores":    {storetest.Latency(750 * time.Millisecond), storetest.LateReply(750 * time.Millisecond)},
+		"slow responses": {storetest.LateReply(1500 * time.Millisecond)},
+	} {
+		for outage := 2 * time.Second; outage < 4*time.Second; outage += 50 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				locks, network := storetest.NewProcess(t, storetest.Servers(3), quorum.Observe(func(quorum.Event) {}))
+				for _, link := range network {
+					link.Set(storetest.Always(faults...))
+					time.AfterFunc(outage, func() { link.Set() })
+				}
+				handled := false
+				handle := mw.Message(locks, keyOf, mw.Drop)(func(context.Context, message) error { handled = true; return nil })
+				for handle(t.Context(), message{"k"}) != nil {
+					time.Sleep(250 * time.Millisecond)
+				}
+				if !handled {
+					t.Errorf("%s for %v: the message was acknowledged without being handled", name, outage)
+				}
+			})
+		}
+	}
+}
+
+func TestDropDoesNotTakeTheCallerForAnotherOwner(t *testing.T) {
+	inBubble(t, func(t *testing.T, locks *quorum.Locker, _ *storetest.Spoiled) {
+		lock := mw.Message(locks, keyOf, mw.Drop)
+		err := lock(lock(func(context.Context, message) error { return nil }))(t.Context(), message{"k"})
+		if !errors.Is(err, mw.ErrBusy) {
+			t.Errorf("got %v, want ErrBusy", err)
+		}
+	})
+}
