@@ -33,7 +33,7 @@ func ExampleLock() {
 	}
 	router.AddMiddleware(watermillmw.Lock(locks, func(m *message.Message) (string, error) {
 		return "order:" + m.Metadata.Get("order"), nil
-	}, mw.Requeue)) // before Retry and PoisonQueue
+	}, mw.Wait)) // before all other middleware
 	router.AddConsumerHandler("charge", "orders", broker, func(m *message.Message) error {
 		lease := mw.Lease(m.Context()) // use lease.Token() as the fencing token for writes
 		fmt.Println("exclusive access to", lease.Key())

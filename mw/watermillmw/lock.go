@@ -1,13 +1,23 @@
 // Package watermillmw adapts [mw.Message] to run the handlers of a Watermill router under a lock.
 //
-//	router.AddMiddleware(watermillmw.Lock(locks, key, mw.Requeue))
+//	poison, err := middleware.PoisonQueueWithFilter(publisher, "poison", func(err error) bool {
+//		return !errors.Is(err, quorum.ErrLost) && !errors.Is(err, context.Canceled)
+//	})
+//	router.AddMiddleware(watermillmw.Lock(locks, key, mw.Wait), poison, retry.Middleware)
 //
-// Add it before middleware such as Retry and PoisonQueue, which treat every error as a handler
-// failure and must not see messages that were never handled.
+// Add Lock first. PoisonQueue and Retry treat every error as a handler failure, and must not see
+// messages that were never handled. The filter keeps a lost lock or a shutdown from poisoning a
+// healthy message. Retry reports such a cancellation whatever the handler returns; without Retry,
+// the handler must wrap its context's error.
+//
+// A Deduplicator belongs after Lock, or it discards every message that Lock has nacked. Even there,
+// it discards the redelivery of a message whose handler was interrupted, because it records a
+// message on arrival. To lose none, record the message's ID in the handler, together with its work.
 package watermillmw
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -20,72 +30,68 @@ import (
 // immediately, so without it a held key would cause a busy loop.
 const Pause = 250 * time.Millisecond
 
+// handoverAttempts is how long a waiter may need to queue for a key and take it over, as a multiple
+// of the duration of a rejected attempt.
+const handoverAttempts = 8
+
 // Lock returns middleware that handles at most one message per key at a time, across all processes
 // that use the same stores. key returns the lock key for a message.
 //
-// busy applies when the key is held. With mw.Requeue, the message waits for [Pause], or for a
-// quorum.Wait in options, and is then nacked. With mw.Drop, it is acknowledged without being
-// handled, which can lose a message after a crash or during a deployment; see [mw.Drop]. With
-// mw.Wait, it waits until the subscription ends.
+// busy applies when the key is held:
 //
-// A message is also nacked if no quorum is available, if it has no key, or if its lock is lost
-// during handling. In the first two cases this takes at least Pause. A message without a key is
-// redelivered indefinitely, so filter such messages in earlier middleware or limit redeliveries in
-// the broker.
+//   - With mw.Wait, the message waits until the subscription ends. Use it if the broker limits
+//     deliveries, because waiting for a holder or for the stores costs none.
+//   - With mw.Requeue, the message gets one complete attempt, however long the stores take. It is
+//     nacked unless it gets the lock then or within [Pause], so a held key or an outage costs up to
+//     four deliveries a second. A quorum.Wait in options replaces both limits.
+//   - With mw.Drop, the message is acknowledged without being handled, which can lose it after a
+//     crash or during a deployment; see [mw.Drop].
+//
+// A message is also nacked if it has no key, if its lock is lost during handling, or, except with
+// mw.Wait, if no quorum is available. An unhandled message is nacked no sooner than after Pause. A
+// message without a key is redelivered indefinitely, so filter such messages in earlier middleware.
 //
 // The message's context is canceled with the delivery or when the lock is lost; in the latter case
-// its cause is a [*quorum.LostError]. [mw.Lease] returns the lease and its fencing token.
+// its cause is a [*quorum.LostError]. The release does not cancel it. [mw.Lease] returns the lease
+// and its fencing token.
 //
-// The lock is released before the router publishes the messages returned by the handler. Those
-// that use the handler's context keep its values, and are not canceled by the release. To publish
-// under the lock, do so inside the handler.
+// The lock is released before the router publishes the messages returned by the handler. They are
+// discarded if the lock was lost. To publish under the lock, do so inside the handler.
 //
 // The subscriber must requeue nacked messages; with watermill-amqp, leave NoRequeueOnNack off. A
 // broker may redeliver a handled message, and the lock does not deduplicate it.
 func Lock(locks *quorum.Locker, key func(*message.Message) (string, error), busy mw.Busy, options ...quorum.Option) message.HandlerMiddleware {
-	if busy == mw.Requeue {
-		// For the broker a short wait is the same as a pause, and the lock may
-		// become free meanwhile.
-		busy, options = mw.Wait, append([]quorum.Option{quorum.Wait(Pause)}, options...)
-	}
-	wrap := mw.Message(locks, key, busy, options...)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) (produced []*message.Message, err error) {
-			handled := false
-			pause := time.NewTimer(Pause)
-			defer pause.Stop()
-			err = wrap(func(ctx context.Context, msg *message.Message) (err error) {
+			began, handled := time.Now(), false
+			name, keyErr := key(msg)
+			sameKey := func(*message.Message) (string, error) { return name, keyErr }
+			handle := func(held context.Context, msg *message.Message) (err error) {
 				handled = true
-				outer := msg.Context()
-				msg.SetContext(ctx)
-				defer msg.SetContext(outer) // ctx is canceled when the lock is released
-				produced, err = next(msg)
-				for _, out := range produced {
-					if out != nil && mw.Lease(out.Context()) == mw.Lease(ctx) {
-						out.SetContext(publishContext{outer, context.WithoutCancel(out.Context())})
-					}
-				}
+				produced, err = runHandler(held, msg, next)
 				return err
-			})(msg.Context(), msg)
-			if err == nil {
-				return produced, nil
 			}
-			if !handled {
+			err = mw.Message(locks, sameKey, busy, options...)(handle)(msg.Context(), msg)
+
+			// The key may become free during the pause. On slow stores, a waiter would only delay
+			// other contenders until the end of the pause aborted it.
+			took := time.Since(began)
+			unavailable := !handled && (errors.Is(err, mw.ErrBusy) || errors.Is(err, quorum.ErrNoQuorum))
+			if busy == mw.Requeue && unavailable && Pause-took > handoverAttempts*took {
+				waiting := append([]quorum.Option{quorum.Wait(Pause - took)}, options...)
+				err = mw.Message(locks, sameKey, busy, waiting...)(handle)(msg.Context(), msg)
+			}
+
+			if err != nil && !handled {
 				select {
-				case <-pause.C:
+				case <-time.After(Pause - time.Since(began)):
 				case <-msg.Context().Done():
 				}
 			}
-			return nil, err
+			if errors.Is(err, quorum.ErrLost) {
+				return nil, err
+			}
+			return produced, err
 		}
 	}
 }
-
-// publishContext is the context of a message that the router publishes after the release. Publishers
-// reject a message whose context is canceled, and the router would then repeat the handler forever.
-type publishContext struct {
-	context.Context // the delivery's context, which alone cancels the message
-	values          context.Context
-}
-
-func (c publishContext) Value(key any) any { return c.values.Value(key) }

@@ -150,3 +150,33 @@ func TestHandlerErrorsAndPanicsPropagate(t *testing.T) {
 		}
 	})
 }
+
+func TestRequeueCompletesItsAttemptOnSlowStores(t *testing.T) {
+	inBubble(t, func(t *testing.T, locks *quorum.Locker, store *storetest.Spoiled) {
+		store.Set(storetest.Always(storetest.Latency(3 * watermillmw.Pause)))
+		handle := func(m *message.Message) ([]*message.Message, error) { return message.Messages{m}, nil }
+		if n, _, err := deliver(locks, "k", mw.Requeue, handle); err != nil || n != 1 {
+			t.Errorf("free key: got %v and %d messages, want the message to be handled", err, n)
+		}
+		if _, err := locks.TryAcquire(t.Context(), "k"); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := deliver(locks, "k", mw.Requeue, handle); !errors.Is(err, mw.ErrBusy) {
+			t.Errorf("held key: got %v, want ErrBusy", err)
+		}
+	})
+}
+
+func TestRequeueTakesAKeyThatIsReleasedDuringThePause(t *testing.T) {
+	inBubble(t, func(t *testing.T, locks *quorum.Locker, _ *storetest.Spoiled) {
+		holder, err := locks.TryAcquire(t.Context(), "k")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(watermillmw.Pause/2, func() { _ = holder.Release(context.Background()) })
+		_, took, err := deliver(locks, "k", mw.Requeue, func(*message.Message) ([]*message.Message, error) { return nil, nil })
+		if err != nil || took >= watermillmw.Pause {
+			t.Errorf("got %v after %v, want the message to be handled at the release", err, took)
+		}
+	})
+}
