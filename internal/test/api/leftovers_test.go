@@ -38,10 +38,11 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 					}
 				}
 				if row.otherHolder {
-					other, _ := storetest.NewProcess(t, servers, quorum.Label("other"))
+					other, _ := storetest.NewProcess(t, servers, quorum.Label("other"), quorum.AskOrder(quorum.AllAtOnce))
 					if _, err := other.TryAcquire(t.Context(), "k"); err != nil {
 						t.Fatal(err)
 					}
+					synctest.Wait() // until it has every vote
 				}
 				setAll(noRelease)
 				if !row.failedRelease {
