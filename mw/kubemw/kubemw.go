@@ -23,13 +23,18 @@ import (
 
 // LeaderLock returns a lock on key for a single client-go [leaderelection.LeaderElector], as also
 // used by controller-runtime. identity must be unique to this process, such as the host name with
-// a random suffix. The elector's LeaseDuration must not exceed [quorum.MaxTTL]. It is rounded
-// down to whole seconds, and must exceed the sum of RenewDeadline, RetryPeriod and [quorum.CallLimit],
-// which is how long a leader can keep working after it sent its last successful renewal.
+// a random suffix. The elector's LeaseDuration is rounded down to whole seconds, and must be between
+// one second and [quorum.MaxTTL]. Otherwise nobody is elected, and the elector logs an error that says so.
 //
-// The elector uses its own timers to renew the lease and to step down. As with Kubernetes' native
-// locks, a leader paused for longer than LeaseDuration may overlap with its successor until it
-// notices. In contrast, [quorum.Locker.Elect] cancels the leader's context when the lease expires.
+// The elector uses its own timers, and steps down RetryPeriod plus RenewDeadline after the response
+// to its last successful renewal. A renewal that takes more than a second therefore counts only if
+// the lease still lasts that long. With the default timers, a leader steps down if all responses take
+// more than 2.8 seconds. LeaseDuration should exceed the sum of the two timers by a few seconds. If it
+// leaves less than a second, renewals request a longer lease, provided that MaxTTL allows it.
+//
+// A leader whose lock is forced, or expires during a process pause, keeps working for up to that sum
+// and may overlap with its successor. Use [quorum.Locker.Elect] for work that must stop as soon as
+// the lock is lost.
 //
 // To release the lease, close the Locker after the elector has returned and the leader's work has
 // stopped. The elector's ReleaseOnCancel does not wait for that work.

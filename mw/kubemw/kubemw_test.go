@@ -235,3 +235,25 @@ func TestRestartedReplicaWaitsForItsEarlierLease(t *testing.T) {
 		stop()
 	})
 }
+
+// The elector's timers start at the response, but the lease starts at the request.
+func TestLeaderWithDelayedResponsesStopsBeforeSuccessorStarts(t *testing.T) {
+	for slow := 5 * time.Second; slow < 25*time.Second; slow += 500 * time.Millisecond {
+		inBubble(t, func(o *operator) {
+			network, _, stopA := o.replica("a")
+			pass(time.Second)
+			_, _, stopB := o.replica("b")
+			pass(10 * time.Second)
+			network.Set(storetest.Always(storetest.LateReply(3800 * time.Millisecond)))
+			pass(slow)
+			network.Set(storetest.Always(storetest.Hang()))
+			pass(time.Minute)
+			if len(o.terms) != 2 || o.terms[0].end.IsZero() || !o.terms[1].began.After(o.terms[0].end) {
+				t.Errorf("slow for %v: terms = %+v, want b's to start after a's ended", slow, o.terms)
+			}
+			network.Set()
+			stopA()
+			stopB()
+		})
+	}
+}

@@ -20,6 +20,7 @@ type Candidate struct {
 
 	lease   *quorum.Lease // the most recent lease, or nil
 	failing bool          // the most recent renewal of lease failed
+	timers  timers
 }
 
 // Leader describes the holder of the lock.
@@ -42,7 +43,7 @@ func (c *Candidate) Leader(ctx context.Context) (*Leader, error) {
 	if errors.Is(err, quorum.ErrNotHeld) {
 		return nil, nil
 	} else if err != nil {
-		return nil, err
+		return nil, c.explain(err)
 	}
 	if identity == c.Identity { // the elector would take that lease for its own
 		identity += " (another lease)"
@@ -52,12 +53,26 @@ func (c *Candidate) Leader(ctx context.Context) (*Leader, error) {
 
 // Acquire takes the lock if it is free. Only Extend renews the lease.
 func (c *Candidate) Acquire(ctx context.Context, ttl time.Duration) error {
+	began := time.Now()
 	lease, err := c.Locks.TryAcquire(ctx, c.Key, quorum.TTL(ttl), quorum.NoRenew(), quorum.Label(c.Identity))
+	if err != nil {
+		return c.explain(err)
+	}
+	if err := checkCovers(lease, time.Since(began), c.timers.workAfterAcquisition(ttl)); err != nil {
+		return errors.Join(err, lease.Release(ctx))
+	}
+	c.lease, c.failing = lease, false
+	c.timers.renewed = time.Time{}
+	return nil
+}
+
+// explain points out an error that the elector's retries cannot overcome.
+func (c *Candidate) explain(err error) error {
 	switch {
-	case err == nil:
-		c.lease, c.failing = lease, false
 	case errors.Is(err, quorum.ErrInvalidTTL):
-		return fmt.Errorf("the elector's LeaseDuration is not a valid TTL for lock %q: %w", c.Key, err)
+		return fmt.Errorf("no replica can ever be elected with these settings: the elector's LeaseDuration, in whole seconds, is not a valid TTL for lock %q: %w", c.Key, err)
+	case errors.Is(err, quorum.ErrInvalidKey), errors.Is(err, quorum.ErrInvalidOption):
+		return fmt.Errorf("no replica can ever be elected with these settings: %w", err)
 	}
 	return err
 }
@@ -65,15 +80,23 @@ func (c *Candidate) Acquire(ctx context.Context, ttl time.Duration) error {
 // retryPause separates the attempts of one renewal.
 const retryPause = 250 * time.Millisecond
 
-// Extend renews the lease. During an outage it retries until ctx is done or the lease expires. The
-// elector's own retries can all fall into one timed-out call, and end the term after a short outage.
+// Extend renews the lease. While the stores are unavailable or too slow, it retries until ctx is done
+// or the lease expires. The elector's own retries can all fall into one timed-out call, and end the
+// term after a short outage.
 func (c *Candidate) Extend(ctx context.Context, ttl time.Duration) error {
+	if c.Leads {
+		c.timers.observe(ctx)
+	}
 	for {
-		err := c.lease.Extend(ctx, ttl)
+		err := c.extendOnce(ctx, ttl)
 		if !errors.Is(err, context.Canceled) { // a shutdown says nothing about the stores
 			c.failing = err != nil
 		}
-		if !errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrLost) {
+		if err == nil {
+			c.timers.renewed = time.Now()
+		}
+		transient := errors.Is(err, errTooSlow) || (errors.Is(err, quorum.ErrNoQuorum) && !errors.Is(err, quorum.ErrLost))
+		if !transient {
 			return err
 		}
 		select {
@@ -82,6 +105,36 @@ func (c *Candidate) Extend(ctx context.Context, ttl time.Duration) error {
 			return err
 		}
 	}
+}
+
+// extendOnce extends the lease by ttl, or by more if the elector would otherwise outlast it.
+func (c *Candidate) extendOnce(ctx context.Context, ttl time.Duration) error {
+	began, work := time.Now(), c.timers.workAfterRenewal()
+	covering := work + promptResponse + work/50 // the default drift allowance is about 1%
+	err := c.lease.Extend(ctx, max(ttl, covering))
+	if covering > ttl && errors.Is(err, quorum.ErrInvalidTTL) { // it exceeds MaxTTL
+		err = c.lease.Extend(ctx, ttl)
+	}
+	if err != nil {
+		return err
+	}
+	return checkCovers(c.lease, time.Since(began), work)
+}
+
+// promptResponse is the longest response time that always counts. If it did not, timers that leave
+// no room for a response would depose every leader.
+const promptResponse = time.Second
+
+var errTooSlow = errors.New("the stores responded too slowly")
+
+// checkCovers rejects a slow response after which the leader could work beyond its lease.
+func checkCovers(lease *quorum.Lease, took, work time.Duration) error {
+	left := lease.Remaining()
+	if took <= promptResponse || left >= work {
+		return nil
+	}
+	return fmt.Errorf("%w: after %v, lock %q has %v left, but the elector may need %v to step down; raise LeaseDuration",
+		errTooSlow, took.Round(time.Millisecond), lease.Key(), left.Round(time.Millisecond), work.Round(time.Millisecond))
 }
 
 // Release releases the lease, or lets it expire if its renewal has failed. An elector that cannot

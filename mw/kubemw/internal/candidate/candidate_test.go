@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 const ttl = 15 * time.Second
@@ -84,7 +85,7 @@ func TestLeaseDurationAboveMaxTTLIsExplained(t *testing.T) {
 		if !errors.Is(err, quorum.ErrInvalidTTL) {
 			t.Fatalf("Acquire = %v, want ErrInvalidTTL", err)
 		}
-		for text, want := range map[string]bool{"LeaseDuration": true, "raise MaxTTL": true, "automatically": false} {
+		for text, want := range map[string]bool{"no replica can ever be elected": true, "LeaseDuration": true, "raise MaxTTL": true, "automatically": false} {
 			if strings.Contains(err.Error(), text) != want {
 				t.Errorf("%q mentions %q: %t, want %t", err, text, !want, want)
 			}
@@ -103,5 +104,67 @@ func TestShutdownDuringRenewalStillReleases(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantLeader(t, b, nil)
+	})
+}
+
+func TestLeaseDurationBelowOneSecondIsExplained(t *testing.T) {
+	withLeader(t, func(t *testing.T, _, b *Candidate) {
+		if err := b.Acquire(t.Context(), 0); err == nil || !strings.Contains(err.Error(), "no replica can ever be elected") {
+			t.Errorf("Acquire = %v, want an error that says that nobody can be elected", err)
+		}
+	})
+}
+
+func TestRenewalCountsOnlyIfTheLeaseOutlastsTheElector(t *testing.T) {
+	const s = time.Second
+	for _, row := range []struct {
+		name                            string
+		ttl, renewDeadline, retryPeriod time.Duration
+		delay                           time.Duration
+		counts, covered                 bool
+	}{
+		{"slow", ttl, 10 * s, 2 * s, 2500 * time.Millisecond, true, true},
+		{"too slow", ttl, 10 * s, 2 * s, 3 * s, false, false},
+		{"too slow for a longer RetryPeriod", ttl, 10 * s, 3 * s, 2500 * time.Millisecond, false, false},
+		{"timers beyond LeaseDuration", 30 * s, 25 * s, 10 * s, s, true, true},
+		{"timers beyond MaxTTL", 60 * s, 50 * s, 15 * s, s, true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			locks, network := storetest.NewProcess(t, storetest.Servers(1), quorum.CallLimit(4*s))
+			c := &Candidate{Locks: locks, Key: "operator", Identity: "a"}
+			if err := c.Acquire(t.Context(), row.ttl); err != nil {
+				t.Fatal(err)
+			}
+			c.Leads = true
+			renew := func() error {
+				ctx, cancel := context.WithTimeout(t.Context(), row.renewDeadline)
+				defer cancel()
+				return c.Extend(ctx, row.ttl)
+			}
+			if err := renew(); err != nil {
+				t.Fatalf("%s: first renewal: %v", row.name, err)
+			}
+			time.Sleep(row.retryPeriod)
+			network[0].Set(storetest.Always(storetest.LateReply(row.delay)))
+			if err := renew(); (err == nil) != row.counts {
+				t.Errorf("%s: Extend = %v, want success: %t", row.name, err, row.counts)
+			}
+			if left := c.lease.Remaining(); row.covered && left < row.retryPeriod+row.renewDeadline {
+				t.Errorf("%s: the lease ends in %v, before the elector steps down", row.name, left)
+			}
+			network[0].Set()
+		})
+	}
+}
+
+func TestTooSlowAcquisitionDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, network := storetest.NewProcess(t, storetest.Servers(1), quorum.CallLimit(7*time.Second))
+		network[0].Set(storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.LateReply(6*time.Second)))
+		c := &Candidate{Locks: locks, Key: "operator", Identity: "a"}
+		if err := c.Acquire(t.Context(), ttl); !errors.Is(err, errTooSlow) {
+			t.Errorf("Acquire = %v, want errTooSlow", err)
+		}
+		wantLeader(t, c, nil)
 	})
 }
