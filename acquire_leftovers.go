@@ -2,7 +2,9 @@ package quorum
 
 import (
 	"errors"
+	"sync"
 
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 )
 
@@ -24,7 +26,7 @@ func (b *backend) blockedByLeftovers(rejection *OpError) bool {
 			contended = contended.With(i)
 		}
 	}
-	for _, lease := range b.locker.leases.All() {
+	for _, lease := range append(b.locker.leases.All(), b.locker.unreleased.of(rejection.Key)...) {
 		if lease.Key() != rejection.Key || lease.backend() != b {
 			continue
 		}
@@ -56,6 +58,9 @@ func (l *Lease) leftovers() core.Set {
 	if l.machine.Stage() != core.StageFailed && !releaseFailed {
 		return 0
 	}
+	if l.abandoned != 0 {
+		return core.Set(l.releasing.Load()) & l.abandoned
+	}
 	return core.Set(l.releasing.Load()) // a later acknowledgement may have overtaken the rejection
 }
 
@@ -63,4 +68,44 @@ func (l *Lease) leftovers() core.Set {
 // The caller holds the driver's lock.
 func (l *Lease) unacknowledged() core.Set {
 	return core.Full(len(l.backend().set.members)) &^ l.machine.Quorum().ReleaseState().Responded
+}
+
+// unreleasedLeases remembers leases whose release or rollback was given up after ReleaseLimit, until
+// their votes have expired. Its zero value is ready for use, also under the lock of a driver.
+type unreleasedLeases struct {
+	mu      sync.Mutex
+	entries []unreleasedLease // oldest first
+}
+
+type unreleasedLease struct {
+	lease *Lease
+	until clock.Instant
+}
+
+func (u *unreleasedLeases) add(l *Lease) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.dropExpired()
+	u.entries = append(u.entries, unreleasedLease{l, l.d.Now().Add(2 * l.settings.ttl)}) // Consul can take twice the TTL
+}
+
+func (u *unreleasedLeases) of(key string) (leases []*Lease) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.dropExpired()
+	for _, e := range u.entries {
+		if e.lease.Key() == key && !e.expired() {
+			leases = append(leases, e.lease)
+		}
+	}
+	return leases
+}
+
+func (e unreleasedLease) expired() bool { return e.lease.d.Now() >= e.until }
+
+func (u *unreleasedLeases) dropExpired() {
+	for len(u.entries) > 0 && u.entries[0].expired() {
+		u.entries[0] = unreleasedLease{}
+		u.entries = u.entries[1:]
+	}
 }

@@ -332,6 +332,9 @@ func (l *Lease) emitLeftovers() {
 			l.emit(Event{Kind: EventReleaseFail, Store: m.Name(), Err: l.d.Last(i).ReleaseErr})
 		}
 	}
+	if l.abandoned == 0 && left != 0 {
+		l.locker.unreleased.add(l)
+	}
 	l.abandoned = left
 }
 

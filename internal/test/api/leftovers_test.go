@@ -16,12 +16,14 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 		name          string
 		failedRelease bool // instead of an abandoned attempt
 		otherHolder   bool
-		wait          time.Duration
+		wait, outage  time.Duration
 		want, not     error
 	}{
 		{name: "abandoned attempt", want: quorum.ErrNoQuorum, not: quorum.ErrHeld},
 		{name: "abandoned attempt and a wait", wait: time.Second, want: quorum.ErrNoQuorum, not: quorum.ErrHeld},
 		{name: "failed release", failedRelease: true, want: quorum.ErrNoQuorum, not: quorum.ErrHeld},
+		{name: "rollback given up", outage: 8 * time.Second, want: quorum.ErrNoQuorum, not: quorum.ErrHeld},
+		{name: "release given up", failedRelease: true, outage: 8 * time.Second, want: quorum.ErrNoQuorum, not: quorum.ErrHeld},
 		{name: "another holder", otherHolder: true, want: quorum.ErrHeld, not: quorum.ErrNoQuorum},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -55,6 +57,7 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 				if !errors.Is(err, quorum.ErrNoQuorum) {
 					t.Fatalf("error during the outage = %v, want ErrNoQuorum", err)
 				}
+				time.Sleep(row.outage)
 				synctest.Wait()
 				earlier := len(failures)
 
