@@ -4,6 +4,7 @@ package job
 
 import (
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +31,27 @@ func (p *Parent) workers() (found []process, complete bool) {
 // observeCommand notes whether the child passes an ignored SIGHUP on to its descendants.
 func (p *Parent) observeCommand(command process) {
 	p.inheritsNohup = p.inheritsNohup || command.usesNohup()
+}
+
+// observeRunningCommand is called periodically, for systems on which the child's exit is too late.
+func (p *Parent) observeRunningCommand() {
+	if p.command != 0 && !showsSignalsAfterExit {
+		command, _ := readProcess(p.command)
+		p.observeCommand(command)
+	}
+}
+
+// observeExitingCommand is the last chance to observe a child that may be about to be reaped. If the
+// system does not show its signals, its name has to suffice.
+func (p *Parent) observeExitingCommand() {
+	if p.command == 0 {
+		return
+	}
+	if command, visible := readProcess(p.command); visible && showsSignalsAfterExit {
+		p.observeCommand(command)
+	} else if filepath.Base(p.plan.Path) == "nohup" {
+		p.inheritsNohup = true
+	}
 }
 
 // usesNohup reports whether a process ignores SIGHUP, as under nohup. One that also ignores SIGTERM is

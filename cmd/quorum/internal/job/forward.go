@@ -39,11 +39,6 @@ func (p *Parent) forward(received relayedSignal) {
 func (p *Parent) interrupt(received relayedSignal) {
 	p.interrupted = true
 	workers, _ := p.workers()
-	listed := slices.ContainsFunc(workers, func(q process) bool { return q.pid == p.command })
-	if p.command != 0 && !listed { // /proc is missing, or belongs to another PID namespace
-		group, _ := syscall.Getpgid(p.command)
-		workers = append(workers, process{pid: p.command, group: group})
-	}
 	var signaled []int
 	for _, q := range withoutNestedJobs(workers, received.Signal) {
 		if sig, needed := p.signalFor(q, received); needed {

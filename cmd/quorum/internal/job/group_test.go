@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	if !ok {
 		os.Exit(m.Run())
 	}
-	adoptsOrphans = false
+	adoptsOrphans, showsSignalsAfterExit = false, false
 	code, err := act(os.Args[2:])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, role, err)
@@ -40,7 +40,8 @@ func TestMain(m *testing.M) {
 func actAsRelay(args []string) (int, error) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM)
-	code, _, err := Relay([]string{"parent"}, Plan{Holder: []string{"holder"}, Path: "/bin/sh", Argv: []string{"sh", "-c", args[0]}}, signals)
+	argv := slices.Concat(args[:len(args)-1], []string{"/bin/sh", "-c"}, args[len(args)-1:]) // a wrapper may precede the script
+	code, _, err := Relay([]string{"parent"}, Plan{Holder: []string{"holder"}, Path: argv[0], Argv: argv}, signals)
 	return code, err
 }
 

@@ -23,6 +23,7 @@ type Holder struct {
 	out      *gob.Encoder
 	reports  chan toHolder // for the supervisor; holds all that the parent sends
 	finished atomic.Bool
+	command  atomic.Int64               // see tree
 	started  atomic.Pointer[startedJob] // nil until the child is started
 }
 
@@ -50,12 +51,18 @@ func (h *Holder) listen(messages <-chan toHolder) {
 	for m := range messages {
 		orphans := h.started.Load().orphans // the parent sends nothing before it is told to start the child
 		if m.Command != nil {
+			h.command.Store(int64(m.Command.PID))
 			orphans.remember(*m.Command)
+			continue
+		}
+		if m.Reaped {
+			h.command.Store(0)
 			continue
 		}
 		orphans.remember(m.Awaited...)
 		h.reports <- m
 	}
+	h.command.Store(0) // nothing would report that the ID is free for reuse
 	if h.finished.Load() {
 		return
 	}
@@ -73,7 +80,7 @@ func (h *Holder) listen(messages <-chan toHolder) {
 // Signals are forwarded to the parent, because users may take the holder's process ID from the
 // lock's label.
 func (h *Holder) Run(environment []string, s *Supervisor, signals <-chan os.Signal) (result Result, lost error) {
-	job := tree{root: h.parent, except: os.Getpid(), group: chooseGroup(h.parent), subgroups: new(sync.Map)}
+	job := tree{root: h.parent, except: os.Getpid(), command: &h.command, group: chooseGroup(h.parent), subgroups: new(sync.Map)}
 	_, _ = syscall.Setsid() // detach from terminal signals
 	started := &startedJob{survivors: job}
 	if job.group == nil {

@@ -34,6 +34,7 @@ type finished struct{ Code int }
 // toHolder is a message from the parent to the holder. Exactly one of its fields is set.
 type toHolder struct {
 	Command *Process  // the child has started
+	Reaped  bool      // the process ID of the child is no longer valid
 	Awaited []Process // the child has exited, and these processes keep the lock
 	Result  *Result   // the lock may be released
 }

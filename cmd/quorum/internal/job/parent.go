@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,12 +34,11 @@ type Parent struct {
 	watchdog   watchdog
 	grace      time.Duration // from SIGTERM to SIGKILL if the holder dies
 
-	command       int                  // the child's process ID, or 0 while it is not running
-	ran           bool                 // the child was started
-	attributes    *syscall.SysProcAttr // of the child
-	session       int                  // in which the child was started
-	group         *group               // chosen by the holder
-	subgroups     sync.Map             // see tree
+	command       int      // the child's process ID, or 0 while it is not running
+	ran           bool     // the child was started
+	session       int      // in which the child was started
+	group         *group   // chosen by the holder
+	subgroups     sync.Map // see tree
 	startError    error
 	inheritsNohup bool       // the child ignores SIGHUP, so its descendants do without being daemons
 	aftermath     *aftermath // nil before the child's exit and after the end of the job
@@ -64,9 +64,9 @@ var (
 // the child could not be started. The holder prints all other errors. signals are those that this
 // process receives directly.
 func (p *Parent) Run(signals <-chan os.Signal) (int, error) {
-	runtime.LockOSThread() // the thread must outlive the child; see adoptOrphans
+	runtime.LockOSThread() // the thread must outlive the child; see childAttributes
 	if adoptsOrphans {
-		p.attributes = adoptOrphans()
+		adoptOrphans()
 	}
 	p.relayGroup = syscall.Getpgrp()
 	p.inheritsNohup = signal.Ignored(syscall.SIGHUP)
@@ -139,6 +139,7 @@ func (p *Parent) obey(m toParent) {
 		p.startCommand(*m.Start)
 	case m.Validity != nil:
 		p.noteValidity(*m.Validity)
+		p.observeRunningCommand()
 	default:
 		p.finished = m.Finished
 	}
@@ -151,10 +152,7 @@ func (p *Parent) noteValidity(v validity) {
 
 // reap collects the children that have exited, including adopted orphans.
 func (p *Parent) reap() {
-	if p.command != 0 {
-		command, _ := readProcess(p.command) // the last chance, if it has exited
-		p.observeCommand(command)
-	}
+	p.observeExitingCommand()
 	for {
 		var status syscall.WaitStatus
 		pid, _ := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
@@ -175,6 +173,7 @@ func (p *Parent) reap() {
 
 func (p *Parent) commandExited(status syscall.WaitStatus) {
 	p.command = 0
+	p.tellHolder(toHolder{Reaped: true})
 	if status.Signaled() && status.Signal() == syscall.SIGKILL {
 		// The signal may have been sent to the relay's process group, and the relay may not have died yet.
 		p.killJob()
@@ -208,7 +207,9 @@ func (p *Parent) killStalledJob() error {
 
 // job returns the child and its descendants.
 func (p *Parent) job() tree {
-	return tree{root: os.Getpid(), except: p.holder, group: p.group, subgroups: &p.subgroups}
+	command := new(atomic.Int64)
+	command.Store(int64(p.command))
+	return tree{root: os.Getpid(), except: p.holder, command: command, group: p.group, subgroups: &p.subgroups}
 }
 
 // startHolder starts this program as the holder, and returns its messages.
@@ -260,7 +261,7 @@ func (p *Parent) startCommand(m start) {
 		_, _ = syscall.Setsid() // it cannot fail, because the relay has not made this process a group leader
 	}
 	p.session, _ = unix.Getsid(0) // it cannot fail for the calling process
-	attributes := &syscall.ProcAttr{Env: m.Environment, Files: []uintptr{0, 1, 2}, Sys: p.attributes}
+	attributes := &syscall.ProcAttr{Env: m.Environment, Files: []uintptr{0, 1, 2}, Sys: childAttributes()}
 	pid, err := syscall.ForkExec(p.plan.Path, p.plan.Argv, attributes)
 	if errors.Is(err, syscall.ENOEXEC) { // a script without #!, which shells run themselves
 		pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", p.plan.Path}, p.plan.Argv[1:]...), attributes)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -45,7 +46,10 @@ func describe(all []process) (described []Process) {
 // tree is the set of descendants of the parent, excluding the holder.
 type tree struct {
 	root, except int
-	group        *group // also includes these processes and their descendants; may be nil
+	// command holds the child's process ID until it has been reaped. The child belongs to the tree even
+	// if the process table lacks it. It may be nil.
+	command *atomic.Int64
+	group   *group // also includes these processes and their descendants; may be nil
 	// subgroups holds the process groups that processes of the tree have been seen to lead. Their
 	// orphans belong to the tree even after the leader has exited. It is used only with group.
 	subgroups *sync.Map
@@ -58,6 +62,28 @@ func (t tree) inSubgroup(p process) (found bool) {
 	return found
 }
 
+func (t tree) commandPID() int {
+	if t.command == nil {
+		return 0
+	}
+	return int(t.command.Load())
+}
+
+func listsChild(table []process, parent, pid int) bool {
+	return slices.ContainsFunc(table, func(p process) bool { return p.pid == pid && p.parent == parent })
+}
+
+// unlistedProcess returns what can be known about a process without the process table. One that is gone
+// counts as a zombie.
+func unlistedProcess(pid, parent int) process {
+	group, err := syscall.Getpgid(pid)
+	p := process{pid: pid, parent: parent, group: group, state: 'R', name: "hidden process"}
+	if err == syscall.ESRCH || isZombie(pid) {
+		p.state = 'Z'
+	}
+	return p
+}
+
 func (t tree) list() []process {
 	all, _ := processTable()
 	return t.within(all)
@@ -65,8 +91,11 @@ func (t tree) list() []process {
 
 func (t tree) within(all []process) (found []process) {
 	known := []int{t.root}
+	if pid := t.commandPID(); pid != 0 && !listsChild(all, t.root, pid) { // /proc may also be missing, or belong to another PID namespace
+		known, found = append(known, pid), append(found, unlistedProcess(pid, t.root))
+	}
 	for i := 0; i < len(known); i++ {
-		for _, p := range all {
+		for _, p := range append(slices.Clip(all), hiddenChildren(known[i], all)...) {
 			belongs := p.parent == known[i] || t.group.contains(p) || t.inSubgroup(p)
 			if belongs && p.pid != t.except && !slices.Contains(known, p.pid) {
 				known = append(known, p.pid)

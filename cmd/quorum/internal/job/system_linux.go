@@ -5,22 +5,32 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// adoptsOrphans reports whether the parent calls adoptOrphans. Tests clear it to run the code of other
-// systems.
-var adoptsOrphans = true
+// Tests clear these variables to run the code of other systems.
+var (
+	// adoptsOrphans reports whether the parent calls adoptOrphans.
+	adoptsOrphans = supportsSubreapers()
+	// showsSignalsAfterExit reports whether readProcess returns the signals that a zombie has ignored.
+	showsSignalsAfterExit = true
+)
 
-// adoptOrphans makes this process a subreaper, so that orphaned descendants stay in its tree. It
-// returns attributes with which the kernel kills a child when the thread that started it exits.
-func adoptOrphans() *syscall.SysProcAttr {
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+// supportsSubreapers sets the attribute to its current value. Some sandboxes and emulators reject that.
+func supportsSubreapers() bool {
+	var current int32
+	_, _, _ = unix.Syscall(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&current)), 0) // 0 after a failure
+	return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, uintptr(current), 0, 0, 0) == nil
 }
+
+// adoptOrphans makes this process a subreaper, so that orphaned descendants stay in its tree.
+func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// childAttributes makes the kernel kill a child when the thread that started it exits.
+func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 // maxListings bounds the work of processTable on a machine where processes exit all the time.
 // Tests lower it.
@@ -107,16 +117,8 @@ func readProcess(pid int) (p process, exists bool) {
 // isOnlyChild reports whether this process is known to have no other child than pid. A child that
 // exits during the listing can hide the next one, but is then listed itself.
 func isOnlyChild(pid int) bool {
-	threads, _ := os.ReadDir("/proc/self/task")
-	var children []string
-	for _, thread := range threads {
-		text, err := os.ReadFile("/proc/self/task/" + thread.Name() + "/children")
-		if err != nil {
-			return false // not every kernel has this file
-		}
-		children = append(children, strings.Fields(string(text))...)
-	}
-	return len(children) == 1 && children[0] == strconv.Itoa(pid)
+	children, complete := childrenOf("self")
+	return complete && slices.Equal(children, []int{pid})
 }
 
 // runsThisProgram reports whether a process has the same executable as this one.
@@ -136,7 +138,10 @@ func mayWriteTo(pid int, files []os.FileInfo) bool {
 		}
 	}
 	_, fields, exists := readStat(pid)
-	return !exists || fields.number(flagsField)&exitingFlag != 0
+	if !exists {
+		return unlistedProcess(pid, 0).state == 'Z' // otherwise it is hidden
+	}
+	return fields.number(flagsField)&exitingFlag != 0
 }
 
 // replaceFile duplicates the descriptor by onto old.

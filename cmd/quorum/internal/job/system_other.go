@@ -11,10 +11,18 @@ import (
 var adoptsOrphans = false
 
 // adoptOrphans is never called on these systems.
-func adoptOrphans() *syscall.SysProcAttr { return nil }
+func adoptOrphans() {}
 
-// readProcess knows only the ID of a process, because these systems list only the whole table.
-func readProcess(pid int) (p process, exists bool) { return process{pid: pid}, true }
+// showsSignalsAfterExit is false, because macOS overwrites the ignored signals of a process that exits.
+var showsSignalsAfterExit = false
+
+func childAttributes() *syscall.SysProcAttr { return nil }
+
+// hiddenChildren returns nothing, because these systems list processes only in the table.
+func hiddenChildren(int, []process) []process { return nil }
+
+// isZombie is false, because only the table shows that on these systems.
+func isZombie(int) bool { return false }
 
 // isOnlyChild is never called on these systems.
 func isOnlyChild(int) bool { return false }

@@ -9,15 +9,26 @@ var states = map[int8]byte{4: 'T', 5: 'Z'}
 func processTable() (all []process, complete bool) {
 	table, err := unix.SysctlKinfoProcSlice("kern.proc.all")
 	for i := range table {
-		p := &table[i]
-		all = append(all, process{
-			pid:     int(p.Proc.P_pid),
-			parent:  int(p.Eproc.Ppid),
-			group:   int(p.Eproc.Pgid),
-			state:   states[p.Proc.P_stat],
-			name:    unix.ByteSliceToString(p.Proc.P_comm[:]),
-			ignored: uint64(p.Proc.P_sigignore),
-		})
+		all = append(all, newProcess(&table[i]))
 	}
 	return all, err == nil
+}
+
+func readProcess(pid int) (p process, exists bool) {
+	entry, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
+	if err != nil {
+		return p, false
+	}
+	return newProcess(entry), true
+}
+
+func newProcess(p *unix.KinfoProc) process {
+	return process{
+		pid:     int(p.Proc.P_pid),
+		parent:  int(p.Eproc.Ppid),
+		group:   int(p.Eproc.Pgid),
+		state:   states[p.Proc.P_stat],
+		name:    unix.ByteSliceToString(p.Proc.P_comm[:]),
+		ignored: uint64(p.Proc.P_sigignore),
+	}
 }

@@ -26,3 +26,6 @@ func processTable() (all []process, complete bool) {
 	}
 	return all, true
 }
+
+// readProcess knows only the ID of a process, because ps is too costly to run for each.
+func readProcess(pid int) (p process, exists bool) { return process{pid: pid}, true }
