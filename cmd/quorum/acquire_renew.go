@@ -90,7 +90,7 @@ func (r *runFlags) renew(ctx context.Context, key string, stderr io.Writer) erro
 	requests := listenForRequests(n.handle)
 	defer requests.close()
 	if !r.quiet && onTerminal() {
-		s.reportDegraded(ctx)
+		s.warnIfDegraded(r.surveyStores(ctx, s, key))
 	}
 	if _, err := fmt.Fprintln(os.Stdout, n.handle.encode()); err != nil {
 		return err

@@ -37,7 +37,9 @@ after the next holder's first write.
 With --token, force exits 75 if the lock has a holder that you did not name. Without --yes,
 it shows the holders and their tokens. The check and the eviction are separate requests, so
 a client that acquires the lock between them is still evicted. Readers can have the same
-token, which then names all of them.`,
+token, which then names all of them.
+
+The slots of a semaphore are separate locks. To free one, name it, as in KEY#1.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return exit.Usagef("expected exactly one key: quorum force KEY")
@@ -68,7 +70,10 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 	}
 	name, holders := view.Printable(key), heldBy(status)
 	if used := s.slots(ctx, key); used.Held > 0 {
-		message(stderr, "%s has %d slots, which must be released individually; specify a slot, such as %s#1", name, used.Count, name)
+		if status.Verdict == quorum.VerdictFree {
+			return exit.Usagef("nothing was released, because %s", slotAdvice(name, used))
+		}
+		message(stderr, "%s", slotAdvice(name, used)) // the name is also in use as a lock
 	}
 	votes := holderVotes(status)
 	if !f.yes {
@@ -100,6 +105,16 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 	}
 	_, err = fmt.Fprintf(stdout, "%s is free (forced with token %d); it was held by %s\n", name, held.Token(), holders)
 	return err
+}
+
+// slotAdvice explains how to free a slot of the semaphore name.
+func slotAdvice(name string, used slots) string {
+	example := 1
+	if len(used.Holders) > 0 {
+		example = used.Holders[0].Slot
+	}
+	return fmt.Sprintf("%s has %d slots, which must be released individually; run quorum status %s to see their holders, "+
+		"and then specify a slot, as in quorum force %s", name, used.Count, quote(name), quote(slotLockKey(name, example)))
 }
 
 func reportAlreadyFree(stdout io.Writer, name string) error {
@@ -134,11 +149,7 @@ func heldBy(status *quorum.Status) string {
 	var all []string
 	for _, store := range status.Stores {
 		for _, h := range store.State.Holders {
-			label := view.Label(h.Label)
-			if label == "" {
-				label = "owner " + h.Owner
-			}
-			if !slices.Contains(all, label) {
+			if label := holderName(h.Label, h.Owner); !slices.Contains(all, label) {
 				all = append(all, label)
 			}
 		}

@@ -147,7 +147,7 @@ func (r *runFlags) registerLocking(cmd *cobra.Command, settings ...string) {
 	f.IntVarP(&r.conflictCode, "conflict-exit-code", "E", exit.Held, "exit code if the lock is held, 0 to 255; 0 also suppresses the message")
 	f.BoolVar(&r.quiet, "quiet", false, "suppress messages about contention and degraded stores")
 	f.BoolVar(&r.shared, "shared", false, "acquire a shared (read) lock")
-	f.IntVar(&r.slots, "slots", 0, "maximum number of concurrent holders; must be the same for all clients of KEY (default: one)")
+	f.IntVar(&r.slots, "slots", 0, "use KEY as a semaphore with this many slots; all clients must agree, and those without --slots are not excluded")
 	f.StringArrayVar(&r.also, "also", nil, "additional key to acquire, all or none; repeatable; --wait applies to each")
 	f.StringVar(&r.log, "log", "", "append lock events to this file, for quorum check")
 	f.StringVar(&r.orderName, "order", "quorum-at-once", "order in which to query the stores: "+orderNames)

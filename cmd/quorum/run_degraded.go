@@ -20,11 +20,10 @@ const (
 	maxRestartPollInterval = 2 * time.Second
 )
 
-// reportLastingDegradation is like reportDegraded, but stays silent about a store that may merely be
+// reportLastingDegradation is like warnIfDegraded, but stays silent about a store that may merely be
 // restarting, because cron mails any output. It reports such a store only if it is still unavailable
 // after restartAllowance. It gives up when running is canceled, so it never delays the exit.
-func (s *session) reportLastingDegradation(ctx, running context.Context) {
-	stores := s.storeStatuses(ctx)
+func (s *session) reportLastingDegradation(running context.Context, stores []quorum.StoreStatus) {
 	end, wait := time.Now().Add(restartAllowance), restartPollInterval
 	for degradedText(stores) != "" && !slices.ContainsFunc(stores, needsRepair) && time.Now().Before(end) {
 		if !pause(running, wait) {
@@ -35,6 +34,11 @@ func (s *session) reportLastingDegradation(ctx, running context.Context) {
 			return
 		}
 	}
+	s.warnIfDegraded(stores)
+}
+
+// warnIfDegraded is like reportDegraded for stores that have already been queried.
+func (s *session) warnIfDegraded(stores []quorum.StoreStatus) {
 	if text := degradedText(stores); text != "" {
 		message(s.reporter.stderr, "%s", text)
 	}

@@ -42,7 +42,8 @@ func TestUnattendedJobWarnsOnlyAboutALastingOutage(t *testing.T) {
 				running, cancel := context.WithTimeout(t.Context(), c.job)
 				defer cancel()
 				stderr := &buffer{}
-				(&session{Locker: locker, reporter: newReporter(stderr)}).reportLastingDegradation(t.Context(), running)
+				s := &session{Locker: locker, reporter: newReporter(stderr)}
+				s.reportLastingDegradation(running, s.storeStatuses(t.Context()))
 				if strings.Contains(stderr.String(), "degraded") != c.warned {
 					t.Errorf("stderr = %q, want a warning: %v", stderr, c.warned)
 				}

@@ -150,7 +150,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 	limit := r.holdLimit()
 	timing := watcher.latest.Load().timing
 	if left := held.Remaining(); left <= timing.Margin {
-		return &exit.Error{Code: exit.Lost, Err: limit.explainShortLease(key, left, timing.Margin)}
+		return &exit.Error{Code: r.notStartedCode(limit, timing.Margin), Err: limit.explainShortLease(key, left, timing.Margin)}
 	}
 	inspecting := writeprobe.Skip(ctx)
 	running, ended := context.WithCancel(inspecting)
@@ -158,9 +158,9 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 	switch {
 	case r.quiet:
 	case onTerminal():
-		s.background.Go(func() { s.reportDegraded(inspecting) }) // ends when the store calls return or time out; close waits for it
+		s.background.Go(func() { s.warnIfDegraded(r.surveyStores(inspecting, s, key)) }) // ends when the store calls return or time out; close waits for it
 	default:
-		s.background.Go(func() { s.reportLastingDegradation(inspecting, running) }) // likewise, once this function has returned
+		s.background.Go(func() { s.reportLastingDegradation(running, r.surveyStores(inspecting, s, key)) }) // likewise, once this function has returned
 	}
 	reported := false
 	supervisor := &job.Supervisor{Lease: held, Margin: timing.Margin, Grace: timing.Grace, Shorten: watcher.shorten}
@@ -203,8 +203,12 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 }
 
 // acquireFollowing is like acquireChecked, and then updates the sets of the session from the watcher.
-func (r *runFlags) acquireFollowing(ctx context.Context, s *session, watcher *fileWatcher, key string) (lock, error) {
-	held, err := r.acquireChecked(ctx, s, key)
+func (r *runFlags) acquireFollowing(ctx context.Context, s *session, watcher *fileWatcher, key string) (held lock, err error) {
+	if len(r.also) > 0 {
+		held, err = r.acquireGroup(ctx, s, watcher, key)
+	} else {
+		held, err = r.acquireChecked(ctx, s, key)
+	}
 	if err != nil {
 		watcher.stop() // the explanation of the error needs the sets to stay as they are
 	}
@@ -293,31 +297,6 @@ func (r *runFlags) mode() string {
 		return modeShared
 	}
 	return modeExclusive
-}
-
-// lockGroup is the group of locks held by quorum run --also. It reports the key and token of the
-// first key on the command line.
-type lockGroup struct {
-	*quorum.Group
-	first *quorum.Lease
-}
-
-func (s lockGroup) Key() string  { return s.first.Key() }
-func (s lockGroup) Token() int64 { return s.first.Token() }
-
-// acquireAll acquires all keys or none.
-func acquireAll(ctx context.Context, locker *quorum.Locker, key string, also []string, options []quorum.Option) (lock, error) {
-	group, err := locker.AcquireAll(ctx, append([]string{key}, also...), options...)
-	if err != nil {
-		return nil, err
-	}
-	s := lockGroup{Group: group}
-	for _, lease := range group.Leases() {
-		if lease.Key() == key {
-			s.first = lease
-		}
-	}
-	return s, nil
 }
 
 // keysOf returns the keys that are held.

@@ -57,8 +57,6 @@ func (s *session) heldEntries(held lock, mode string) (entries []string) {
 	return entries
 }
 
-func slotLockKey(key string, number int) string { return key + "#" + strconv.Itoa(number) }
-
 // heldEntry returns a lock's entry in heldVariable. The same key in different stores is a
 // different lock, but other credentials lead to the same one.
 func (s *session) heldEntry(key, mode string) string {

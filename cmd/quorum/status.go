@@ -28,8 +28,9 @@ func newStatus() *cobra.Command {
 are held.
 
 With KEY, show the holder's label, fencing token and time until expiry in each store. For
-a key used with --slots, show how many slots are held; each is a separate lock named KEY#1,
-KEY#2 and so on. For a --once job, show the last completed tick; --json includes earlier ones.
+a key used with --slots, show the holder of each slot and the number of waiters; the slots
+are separate locks named KEY#1, KEY#2 and so on.
+For a --once job, show the last completed tick; --json includes earlier ones.
 For a partition group, the key GROUP#members shows each member's number of partitions, and
 how many have no owner.
 
@@ -149,30 +150,6 @@ func (s *session) showStatus(ctx context.Context, key string, wait time.Duration
 	return status, s.unknownStatusError(ctx, status, stderr)
 }
 
-// slots is the capacity and usage of a key under quorum run --slots. Both are 0 while no slot is held.
-type slots struct {
-	Count int `json:"count"`
-	Held  int `json:"held"`
-}
-
-// slots inspects the lock that all slot holders share. See [quorum.Slots].
-func (s *session) slots(ctx context.Context, key string) (used slots) {
-	status, err := s.Inspect(writeprobe.Skip(ctx), key+"#slots")
-	if err != nil {
-		return slots{} // the key is too long to have slots
-	}
-	owners := map[string]bool{}
-	for _, store := range status.Stores {
-		for _, h := range store.State.Holders {
-			if n, _ := fmt.Sscanf(h.Label, "slots=%d", &used.Count); n == 1 {
-				owners[h.Owner] = true
-			}
-		}
-	}
-	used.Held = min(len(owners), used.Count) // owners includes clients that are still trying to get a slot
-	return used
-}
-
 // statusWording adapts words to the set. If all stores are quarantined, it asks them whether they can be new.
 func (s *session) statusWording(ctx context.Context, words view.Wording, status *quorum.Status) view.Wording {
 	if view.AllQuarantined(status.Stores) && s.wasUsed(ctx) {
@@ -185,7 +162,9 @@ func (s *session) statusWording(ctx context.Context, words view.Wording, status 
 func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slots, done []string) error {
 	fmt.Fprintf(w, "%s: %s\n", view.Printable(status.Key), status.Verdict)
 	if used.Count > 0 {
-		fmt.Fprintf(w, "%d of %d slots are held: see quorum status %s#1 and so on\n", used.Held, used.Count, quote(view.Printable(status.Key)))
+		if err := printSlots(w, status.Key, used); err != nil {
+			return err
+		}
 		return printLines(w, words.Spare(status))
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -200,10 +179,7 @@ func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slo
 			fmt.Fprintf(table, "%s\tfree\t\t\n", s.Name)
 		}
 		for _, h := range s.State.Holders {
-			holder := view.Label(h.Label)
-			if holder == "" {
-				holder = "owner " + h.Owner
-			}
+			holder := holderName(h.Label, h.Owner)
 			if h.Mode == quorum.ModeShared {
 				holder += " (shared)"
 			}
@@ -220,6 +196,9 @@ func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slo
 	}
 	return printLines(w, words.Spare(status))
 }
+
+// holderName returns a holder's label, or its owner digest if it has none.
+func holderName(label, owner string) string { return cmp.Or(view.Label(label), "owner "+owner) }
 
 // printValueProblems prints the stores that cannot serve values, and a recent loss of values.
 func printValueProblems(w io.Writer, status *quorum.Status) {

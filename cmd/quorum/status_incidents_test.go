@@ -162,7 +162,7 @@ func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
 	useLongTTL(t)
 	_, set := newRedisSet(t, 1)
 	hold(t, set, "job", "--label", "nightly")
-	const note = `"job" has been held by nightly .*quorum force --yes job$`
+	const note = `"job" has been held by nightly .*quorum force job$`
 	expectScreen(t, set, []string{"status", "job"}, note)
 	expectScreen(t, set, []string{"list"}, "^KEY +HOLDER")
 	waiter := begin(t, set, "run", "job", "--", "true")

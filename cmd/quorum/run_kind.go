@@ -1,0 +1,28 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorum"
+)
+
+// surveyStores returns the status of each store. Any key shows that, so it inspects the one that
+// reveals whether others use key as a semaphore while this process uses it as a lock, or the reverse,
+// and warns if they do.
+func (r *runFlags) surveyStores(ctx context.Context, s *session, key string) []quorum.StoreStatus {
+	other, usage := key+countSuffix, "with"
+	if r.slots > 0 {
+		other, usage = key, "without"
+	}
+	status, err := s.Inspect(ctx, other)
+	if err != nil { // the key is too long to have slots
+		return s.storeStatuses(ctx)
+	}
+	if status.Verdict == quorum.VerdictHeld {
+		message(s.reporter.stderr, "warning: %q is also in use %s --slots, and a lock and a semaphore do not exclude each other; "+
+			"use the same --slots for all clients of the key", key, usage)
+	}
+	return status.Stores
+}

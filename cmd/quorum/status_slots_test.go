@@ -1,0 +1,66 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+func TestOperatorCanReadASemaphoreAndFreeASlot(t *testing.T) {
+	t.Parallel()
+	_, set := newRedisSet(t, 1)
+	hold(t, set, "pool", "--slots=2", "--label=first")
+	run(t, set, "status", "pool").expect(0).output("pool: free", "1 of 2 slots are held", "first (", "0 clients are waiting")
+	hold(t, set, "pool", "--slots=2", "--label=second")
+	waiter := begin(t, set, "run", "--slots=2", "pool", "--", "true")
+	eventually(t, time.Minute, "the waiter to name a holder", func() bool {
+		return regexp.MustCompile(`waiting for "pool".*held by (first|second)`).MatchString(waiter.stderr.String())
+	})
+
+	used := decodeOutput[statusJSON](t, run(t, set, "status", "--json", "pool").expect(exit.Held)).Slots
+	if used == nil || used.Count != 2 || used.Held != 2 || len(used.Holders) != 2 || used.Waiting == nil || *used.Waiting != 1 {
+		t.Fatalf("got slots %+v, want two holders and a waiter", used)
+	}
+	status := run(t, set, "status", "pool").expect(exit.Held)
+	status.output("2 of 2 slots are held", "first (", "second (", "1 client is waiting")
+	for i, h := range used.Holders {
+		if row := fmt.Sprintf(`(?m)^%d +%s +%d$`, i+1, regexp.QuoteMeta(h.Label), h.Token); !regexp.MustCompile(row).MatchString(status.stdout.String()) {
+			t.Errorf("status lacks the row %s:\n%s", row, status.stdout)
+		}
+	}
+	for _, r := range []*running{status, run(t, set, "list").expect(0)} {
+		if strings.Contains(r.stdout.String(), countSuffix) {
+			t.Errorf("quorum %s shows an internal lock:\n%s", r.arguments(), r.stdout)
+		}
+	}
+
+	for _, flag := range []string{"--yes=false", "--yes"} {
+		r := run(t, set, "force", flag, "pool").expect(exit.Usage)
+		if r.mentions("nothing was released", "quorum force 'pool#1'"); r.stdout.String() != "" {
+			t.Errorf("force %s printed %q", flag, r.stdout)
+		}
+	}
+	run(t, set, "force", "--yes", fmt.Sprint("--token=", used.Holders[0].Token), "pool#1").expect(0)
+	waiter.expect(0)
+}
+
+func TestNameThatIsBothALockAndASemaphore(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	hold(t, set, "key")
+	run(t, set, "run", "--slots=2", "key", "--", "true").expect(0).mentions(`"key" is also in use without --slots`)
+	hold(t, set, "key", "--slots=2")
+	run(t, set, "force", "--yes", "key").expect(0).output("key is free", "key has 2 slots")
+	run(t, set, "run", "key", "--", "true").expect(0).mentions(`"key" is also in use with --slots`)
+	for _, flags := range [][]string{{"--slots=2", "key"}, {"--quiet", "key"}, {"other"}} {
+		if r := run(t, set, append(append([]string{"run"}, flags...), "--", "true")...).expect(0); strings.Contains(r.stderr.String(), "warning") {
+			t.Errorf("quorum %s printed %s", r.arguments(), r.stderr)
+		}
+	}
+}
