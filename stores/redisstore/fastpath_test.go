@@ -18,6 +18,7 @@ import (
 
 // The test makes the same random calls under two prefixes of a server with a frozen clock. One
 // side uses the fast path and batches, and the other does not. All replies and keys must match.
+// It covers calls that affect each other; TestFastPathsMatchFullScriptsInEveryState covers single calls.
 //
 //suite:test sequential
 func TestFastPathMatchesFullScripts(t *testing.T) {
@@ -58,7 +59,6 @@ type randomCall struct {
 	verb  string
 	r     quorum.Request
 	reply any
-	inbox string // the channel of a waiter's process; empty for the lock's own channel
 }
 
 // batch runs the batch script and returns the calls that it handled and those that it skipped.
@@ -207,9 +207,6 @@ func (d *differential) send(side int, c randomCall) any {
 // run runs a script with one side's keys for a request.
 func (d *differential) run(side int, script string, c randomCall) (any, error) {
 	keys, packed, _ := redisstore.CallParams(d.stores[side], c.verb, c.r)
-	if c.inbox != "" {
-		packed = strings.Replace(packed, " -\n", " "+c.inbox+"\n", 1)
-	}
 	return redis.NewScript(script).Run(d.t.Context(), d.client, keys, packed).Result()
 }
 
