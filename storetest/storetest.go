@@ -80,7 +80,7 @@ func checks() []check {
 	for _, group := range [][]check{
 		acquireChecks, attemptChecks, extendChecks, releaseChecks, tokenChecks, repairChecks,
 		sharedChecks, convertChecks, forceChecks, expiryChecks, keyChecks, requestChecks,
-		concurrentChecks, inspectChecks, listChecks, valueChecks, quarantineChecks, recoveryChecks, membershipChecks, clientChecks, modelChecks,
+		concurrentChecks, mixedChecks, inspectChecks, listChecks, valueChecks, quarantineChecks, recoveryChecks, membershipChecks, clientChecks, modelChecks,
 		queueChecks, watchChecks, lingerChecks, queueModelChecks, ceilingChecks,
 	} {
 		all = append(all, group...)
