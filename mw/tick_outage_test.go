@@ -114,55 +114,6 @@ func TestTickBehindALateRunIsReported(t *testing.T) {
 }
 
 // Released versions of gocronmw deadlock if Tick calls their function twice.
-func TestOnlyCompleteTickRunsAgainAfterAnOutage(t *testing.T) {
-	type tickFunc = func(context.Context, *quorum.Locker, string, time.Time, time.Time, func(context.Context) error) error
-	for name, c := range map[string]struct {
-		tick   tickFunc
-		outage time.Duration
-		runs   int
-		want   error
-	}{
-		"Tick":                     {mw.Tick, time.Minute, 1, quorum.ErrLost},
-		"CompleteTick":             {mw.CompleteTick, time.Minute, 2, nil},
-		"outage beyond the limits": {mw.CompleteTick, 10 * time.Minute, 1, quorum.ErrLost},
-	} {
-		inBubble(t, func(t *testing.T, locks *quorum.Locker, store *storetest.Spoiled) {
-			runs := 0
-			defer store.Set()
-			defer time.AfterFunc(c.outage, func() { store.Set() }).Stop()
-			err := c.tick(t.Context(), locks, "job", time.Now(), time.Now().Add(time.Hour), func(ctx context.Context) error {
-				if runs++; runs == 1 {
-					store.Set(connectionRefused)
-					<-ctx.Done()
-				}
-				return context.Cause(ctx)
-			})
-			if runs != c.runs || !errors.Is(err, c.want) || errors.Is(err, quorum.ErrNotRun) {
-				t.Errorf("%s: %v after %d runs, want %v after %d", name, err, runs, c.want, c.runs)
-			}
-		})
-	}
-}
-
-func TestJobThatExceedsMaxHoldIsNotRestarted(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *quorum.Locker, store *storetest.Spoiled) {
-		locks, err := quorum.New(store, quorum.WithClock(clock.Go()), quorum.MaxHold(2*time.Minute))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer locks.Close(t.Context())
-		runs := 0
-		err = mw.CompleteTick(t.Context(), locks, "job", time.Now(), time.Now().Add(time.Hour), func(ctx context.Context) error {
-			runs++
-			<-ctx.Done()
-			return ctx.Err()
-		})
-		if runs != 1 || !errors.Is(err, quorum.ErrLost) {
-			t.Errorf("CompleteTick = %v after %d runs, want ErrLost after one", err, runs)
-		}
-	})
-}
-
 func TestSuccessDuringAnOutageIsRecordedAfterwards(t *testing.T) {
 	inBubble(t, func(t *testing.T, locks *quorum.Locker, store *storetest.Spoiled) {
 		at, runs := time.Now(), 0

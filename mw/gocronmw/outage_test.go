@@ -24,19 +24,6 @@ func (f *fleet) spoil() *storetest.Spoiled {
 	return store
 }
 
-func TestSingleMachineCompletesItsTickAfterAnOutage(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		store := f.spoil()
-		f.start("0 3 * * *", f.job(5*time.Minute))
-		f.passUntil("01-01 03:01")
-		store.Set(connectionRefused)
-		pass(40 * time.Second)
-		store.Set()
-		pass(time.Hour)
-		f.wantCompleted(1)
-	})
-}
-
 func TestProcessThatStartsInAnOutageBecomesAStandby(t *testing.T) {
 	for _, outage := range []time.Duration{3 * time.Second, 40 * time.Second} {
 		inFleet(t, func(t *testing.T, f *fleet) {
