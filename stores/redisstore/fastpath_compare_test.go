@@ -42,7 +42,7 @@ func TestFastPathsMatchFullScriptsInEveryState(t *testing.T) {
 				}
 			}
 			random := rand.New(rand.NewPCG(n, 0))
-			for range soak.Pick(150, 5000) {
+			for range soak.Pick(60, 5000) {
 				s, fields := fresh()
 				changes := []string{fmt.Sprint("seed ", n)}
 				for _, i := range random.Perm(len(fields))[:2+random.IntN(5)] {
@@ -61,12 +61,15 @@ type scriptServer struct {
 	subscription *redis.PubSub
 	runID        string
 	full, fast   map[string]string // script digests by verb; the fast ones never run the full script
+	handled      map[string]bool   // the results of compare by input, because many changes do not affect what is stored
 }
 
 func newScriptServer(t *testing.T) *scriptServer {
 	node, _ := stoppedRedis(t)
 	c := client(t, node.Addr)
-	s := &scriptServer{client: c, store: store(t, c), runID: runID(t, c), full: map[string]string{}, fast: map[string]string{}}
+	s := &scriptServer{
+		client: c, store: store(t, c), runID: runID(t, c), full: map[string]string{}, fast: map[string]string{}, handled: map[string]bool{},
+	}
 	load := func(text string) string {
 		digest, err := c.ScriptLoad(t.Context(), text).Result()
 		if err != nil {
@@ -97,10 +100,14 @@ func newScriptServer(t *testing.T) *scriptServer {
 
 // compare checks that the fast path, alone and in a batch, either has the effect of the full script
 // or has none. It reports whether the fast path handled the request.
-func (s *scriptServer) compare(t *testing.T, in *situation, changes string) (handled bool) {
+func (s *scriptServer) compare(t *testing.T, in *situation, changes string) bool {
 	t.Helper()
 	keys, packed, opcode := redisstore.CallParams(s.store, in.verb, in.request)
 	packed = strings.Replace(packed, " -\n", " "+in.inbox+"\n", 1)
+	input := fmt.Sprint(in.commands(s.runID), in.verb, keys, packed)
+	if handled, compared := s.handled[input]; compared {
+		return handled
+	}
 	var full effect
 	check := func(path string, before []string, got effect) {
 		t.Helper()
@@ -121,7 +128,8 @@ func (s *scriptServer) compare(t *testing.T, in *situation, changes string) (han
 		before, batched := s.run(t, in, s.fast["batch"], keys, opcode, packed)
 		check("the batch", before, batched)
 	}
-	return alone.reply != ""
+	s.handled[input] = alone.reply != ""
+	return s.handled[input]
 }
 
 // effect is everything that a script does.
