@@ -100,8 +100,10 @@ func (c *call) assume() (snap *snapshot, check func(actual *snapshot)) {
 		}
 		p, snap := c.predictor.predict(r.Key)
 		return snap, func(actual *snapshot) { c.predictor.score(r.Key, p, actual) }
-	case r.Verb == core.Extend || r.Verb == core.Release:
+	case r.Verb == core.Extend:
 		snap = c.leases.ownVote(c.id)
+	case r.Verb == core.Release:
+		snap = c.withLatestWaiter(r.Key, c.leases.ownVote(c.id))
 	}
 	if snap == nil {
 		return nil, nil
@@ -126,7 +128,8 @@ func (p *plan) needsRead() bool {
 	case p.response.Outcome != core.Granted:
 		return true
 	case p.req.Verb == core.Release: // it must know the other readers and the next waiter
-		return p.before.entries[voteLeaf].revision == 0 || (len(p.before.waiters) > 0 && !p.handsOff())
+		verifiesQueue := len(p.before.waiters) == 0 || p.handsOff() || p.assumesSoleWaiter()
+		return p.before.entries[voteLeaf].revision == 0 || !verifiesQueue
 	}
 	return p.before.source == remembered && len(p.waiterWrites) > 0
 }

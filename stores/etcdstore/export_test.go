@@ -34,6 +34,21 @@ func FreezeTurn(s *Store, name string, f func()) {
 	s.scopes.with(name, func(l *watchedLock) { l.turn = saved.turn })
 }
 
+// ReportedWaiter returns the key of the waiter that a watch has last reported for a lock, or "".
+func ReportedWaiter(s *Store, name string) (key string) {
+	s.scopes.with(name, func(l *watchedLock) {
+		if l.joined != nil {
+			key = string(l.joined.Key)
+		}
+	})
+	return key
+}
+
+// ForgetWaiter discards the waiter that a watch has last reported for a lock.
+func ForgetWaiter(s *Store, name string) {
+	s.scopes.with(name, func(l *watchedLock) { l.joined = nil })
+}
+
 // Reconnect replaces the connections of a store's client, regardless of when it last did so.
 func Reconnect(s *Store) {
 	s.reconnected.Store(0)

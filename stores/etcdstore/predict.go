@@ -1,10 +1,14 @@
 package etcdstore
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
@@ -86,6 +90,55 @@ func (m *predictor) released(name, count string) {
 }
 
 func (m *predictor) setRecord(r recordState) { m.record.Store(&r) }
+
+// noteWaiters keeps the writes that save the reads of a handoff. events come from a watch of all keys
+// under lockPrefix, and etcd delivers those of one transaction together and in order.
+func (l *watchedLock) noteWaiters(events []*clientv3.Event, lockPrefix string) {
+	var released int64 // the revision at which a writer's vote was deleted
+	for _, e := range events {
+		leaf := strings.TrimPrefix(string(e.Kv.Key), lockPrefix)
+		if leaf == voteLeaf && e.Type == clientv3.EventTypeDelete {
+			released = e.Kv.ModRevision
+		}
+		if !strings.HasPrefix(leaf, waitLeaf) {
+			continue
+		}
+		if l.joined != nil && slices.Equal(l.joined.Key, e.Kv.Key) {
+			l.joined = nil
+		}
+		switch w, _ := waitlist.Parse(string(e.Kv.Value)); {
+		case len(w) == 0: // deleted or unreadable
+		case w[0].Turn == waitlist.None:
+			l.joined = e.Kv
+		case e.Kv.ModRevision == released: // after any other turn, announcedTurn would assume the wrong counter
+			l.turn = e.Kv
+		}
+	}
+}
+
+// withLatestWaiter returns the remembered snapshot of a release, which may be nil, with the waiter that
+// a watch has last reported. Only the first two waiters matter to a release. The report may be stale or
+// incomplete, so [plan.needsRead] accepts only plans whose transaction verifies the front of the queue.
+func (s *Store) withLatestWaiter(name string, snap *snapshot) *snapshot {
+	if snap == nil || len(snap.waiters) >= 2 {
+		return snap
+	}
+	var kv *mvccpb.KeyValue
+	s.scopes.with(name, func(l *watchedLock) { kv, l.joined = l.joined, nil })
+	if kv == nil || kv.ModRevision <= snap.revision {
+		return snap
+	}
+	leaf := strings.TrimPrefix(string(kv.Key), s.lockPrefix(name))
+	with := *snap // concurrent calls may share snap
+	with.entries = maps.Clone(snap.entries)
+	with.waiters = slices.Clone(snap.waiters.Without(func(id [16]byte) bool { return waitLeafOf(id) == leaf }))
+	with.uncontended = false
+	if err := with.add(leaf, kv, nil); err != nil {
+		return snap
+	}
+	with.waiters.Sort()
+	return &with
+}
 
 // announcedTurn returns a snapshot for a writer whose turn a watch has announced, or nil.
 // It assumes that another writer has just released the lock. The other waiters are omitted:

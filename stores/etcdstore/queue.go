@@ -86,6 +86,15 @@ func (p *plan) handsOff() bool {
 	return head.Mode == core.Exclusive && writesOnlyHead
 }
 
+// assumesSoleWaiter reports whether a release that has not read the queue expects exactly one waiter,
+// and writes that waiter's key. Its transaction verifies that there is no other.
+func (p *plan) assumesSoleWaiter() bool {
+	if p.req.Verb != core.Release || p.before.source != remembered {
+		return false
+	}
+	return len(p.before.waiters) == 1 && len(p.waiterWrites) == 1 && p.before.entries[queueLeaf].text == ""
+}
+
 // overtaken reports whether, after a handoff, one of the recently written waiter keys
 // belongs among the first two. That happens when another store issued its ticket.
 func (p *plan) overtaken(recent []*mvccpb.KeyValue) bool {

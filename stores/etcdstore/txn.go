@@ -18,6 +18,14 @@ func unchanged(key string, revision int64) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(key), "=", revision)
 }
 
+// noneExcept holds if no key other than key begins with prefix.
+func noneExcept(prefix, key string) []clientv3.Cmp {
+	return []clientv3.Cmp{
+		unchanged(prefix, 0).WithRange(key),
+		unchanged(key+"\x00", 0).WithRange(clientv3.GetPrefixRangeEnd(prefix)),
+	}
+}
+
 // recordUnchanged compares the record by value, because revisions repeat after data loss.
 func (s *Store) recordUnchanged(r *recordState) clientv3.Cmp {
 	return hasValue(s.recordKey(), r.recordText)
@@ -83,6 +91,8 @@ func (s *Store) compares(p *plan) []clientv3.Cmp {
 	switch {
 	case p.handsOff():
 		same(waitLeafOf(p.waiters[1].Owner.ID))
+	case p.assumesSoleWaiter(): // a watch can miss a waiter, and several keys can have the same revision
+		all = append(all, noneExcept(lockPrefix+waitLeaf, lockPrefix+waitLeafOf(p.waiterWrites[0].id))...)
 	case p.req.Verb == core.Release: // a new waiter would not be notified of its turn
 		noneWritten(waitLeaf)
 	}
@@ -151,11 +161,7 @@ func (s *Store) countAfterReader(p *plan) clientv3.Op {
 		}
 		return []clientv3.Op{clientv3.OpPut(lockPrefix+countLeaf, text)}
 	}
-	readers, own := lockPrefix+readLeaf, lockPrefix+voteLeafOf(p.req.Owner.ID, core.Shared)
-	noOtherReader := []clientv3.Cmp{
-		unchanged(readers, 0).WithRange(own),
-		unchanged(own+"\x00", 0).WithRange(clientv3.GetPrefixRangeEnd(readers)),
-	}
+	noOtherReader := noneExcept(lockPrefix+readLeaf, lockPrefix+voteLeafOf(p.req.Owner.ID, core.Shared))
 	return txn{compares: noOtherReader, then: write(false), otherwise: write(true)}.op()
 }
 

@@ -229,7 +229,10 @@ func (w *watcher) follow(sub *subscription) error {
 		probed, revisions[from] = false, reply.Header.Revision
 		quiet.Reset(quietLimit)
 		w.history.advance(w.known, reply.Header.Revision)
-		if n := len(reply.Events); n > 0 && sub.narrow() && from == 0 {
+		switch n := len(reply.Events); {
+		case !sub.narrow():
+			w.scopes.with(w.name, func(l *watchedLock) { l.noteWaiters(reply.Events, w.dir) })
+		case n > 0 && from == 0:
 			w.scopes.with(w.name, func(l *watchedLock) { l.turn = reply.Events[n-1].Kv })
 		}
 		notifyWaiters(reply.Events, w.dir, w.notify)
@@ -353,7 +356,8 @@ type watchedLock struct {
 	waiters map[core.ID]bool // this client's owners that are waiting
 	scope   scope
 	changed chan struct{}    // closed and replaced when scope changes
-	turn    *mvccpb.KeyValue // the last write to the key of a waiter with a narrow scope
+	turn    *mvccpb.KeyValue // the last write that may have announced a waiter's turn; see Store.announcedTurn
+	joined  *mvccpb.KeyValue // the last write of a waiter without a turn; see Store.withLatestWaiter
 }
 
 func (l *watchedLock) set(s scope) {
