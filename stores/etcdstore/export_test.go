@@ -1,6 +1,7 @@
 package etcdstore
 
 import (
+	"context"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,6 +48,14 @@ func ReportedWaiter(s *Store, name string) (key string) {
 // ForgetWaiter discards the waiter that a watch has last reported for a lock.
 func ForgetWaiter(s *Store, name string) {
 	s.scopes.with(name, func(l *watchedLock) { l.joined = nil })
+}
+
+// MakeIdle makes a store behave as if it had received no response for a long time. It ends the
+// background requests, whose responses would undo that.
+func MakeIdle(s *Store) {
+	s.StopCleanup(context.Background())
+	s.advice.background.Close()
+	s.responded.Store(0)
 }
 
 // Reconnect replaces the connections of a store's client, regardless of when it last did so.

@@ -12,6 +12,18 @@ import (
 // that is merely slow.
 const reconnectEvery = 5 * time.Second
 
+// idleAfter is how long a store must have been without a response before it suspects that a gateway
+// has dropped its connections. Keepalives cannot prevent that: they stop while the process is frozen,
+// and etcd closes the connection of a client that sends them without an open stream.
+const idleAfter = 10 * time.Second
+
+// noteResponse records that the client's connections work.
+func (s *Store) noteResponse() { s.responded.Store(time.Now().UnixNano()) }
+
+// idle reports whether the connections may have been dropped for lack of traffic. It uses the wall
+// clock, which includes the time during which the machine was suspended.
+func (s *Store) idle() bool { return time.Now().UnixNano()-s.responded.Load() > int64(idleAfter) }
+
 // endpointsMu serializes reconnections. It is global because several stores may share a client, and
 // one must not mistake the temporary endpoints of another for the list to restore.
 var endpointsMu sync.Mutex
@@ -21,14 +33,15 @@ var endpointsMu sync.Mutex
 // not complete the new handshake, and so receives no further requests.
 //
 // Calls and watches in flight continue on the old connections. connected is the value of
-// s.reconnected when the call started; if another call has reconnected since, reconnect does nothing.
+// s.reconnected when the call started; if another call has reconnected since, reconnect only
+// waits until that call has replaced the connections.
 func (s *Store) reconnect(connected int64) {
+	endpointsMu.Lock()
+	defer endpointsMu.Unlock()
 	now := time.Now().UnixNano()
 	if now-connected < int64(reconnectEvery) || !s.reconnected.CompareAndSwap(connected, now) {
 		return
 	}
-	endpointsMu.Lock()
-	defer endpointsMu.Unlock()
 	// gRPC drops the connections to removed endpoints. The temporary endpoints lead to the same
 	// servers, because concurrent requests would fail if none were reachable.
 	client := s.client()

@@ -54,7 +54,7 @@ func retryRejected[R any](ctx context.Context, members int, send sender[R]) (R, 
 func (s *Store) endpointCount() int { return len(s.client().Endpoints()) }
 
 const (
-	// maxCopies is how often hedge sends one request at most.
+	// maxCopies is how often hedge sends one request at most, apart from the copy on a new connection.
 	maxCopies = 8
 	// maxHedges limits a store's additional copies in flight, so that they add little load to a
 	// cluster in which every member is slow.
@@ -69,12 +69,19 @@ var errUnneeded = errors.New("the response is no longer needed")
 // hedge sends further copies of a request if a member fails or has not responded within a fifth of
 // the remaining time. Any copy may be executed, even after hedge has returned.
 //
+// After an idle period, all connections may have been dropped. If half of the time passes without a
+// response, hedge therefore reconnects and sends one more copy, even to a single endpoint. Unlike a test
+// before the request, this costs nothing on a connection that works.
+//
 // It returns the first response. stray reports that another copy may have been executed or may still
 // be. If no copy gets a response, an unknown outcome takes precedence over a rejection.
 func hedge[R any](ctx context.Context, s *Store, send sender[R]) (reply R, stray bool, err error) {
 	deadline, bounded := ctx.Deadline()
-	if !bounded || s.endpointCount() < 2 {
-		reply, err = send(ctx)
+	idle, single := s.idle(), s.endpointCount() < 2
+	if !bounded || (single && !idle) {
+		if reply, err = send(ctx); err == nil {
+			s.noteResponse()
+		}
 		return reply, false, err
 	}
 	type result struct {
@@ -84,7 +91,7 @@ func hedge[R any](ctx context.Context, s *Store, send sender[R]) (reply R, stray
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(errUnneeded)
-	connected, results := s.reconnected.Load(), make(chan result, maxCopies)
+	connected, results := s.reconnected.Load(), make(chan result, maxCopies+1)
 	go func() { // ends with the response, or when hedge returns
 		reply, err := send(ctx)
 		results <- result{reply, err, true}
@@ -105,6 +112,14 @@ func hedge[R any](ctx context.Context, s *Store, send sender[R]) (reply R, stray
 	delay := max(time.Until(deadline)/5, minHedgeDelay)
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
+	if single { // only a failure, such as a reset by a gateway, justifies an earlier copy
+		timer.Stop()
+		copiesLeft = 1
+	}
+	var dropped <-chan time.Time
+	if idle {
+		dropped = time.After(max(time.Until(deadline)/2, minHedgeDelay))
+	}
 	var last result
 	var unknown error
 	for pending > 0 {
@@ -113,17 +128,27 @@ func hedge[R any](ctx context.Context, s *Store, send sender[R]) (reply R, stray
 			sendCopy()
 			timer.Reset(delay / 2)
 			continue
+		case <-dropped:
+			s.reconnect(connected)
+			pending++
+			// This copy is exempt from maxHedges, which the copies on the dropped connections may have used up.
+			go func() { // ends with the response, or when hedge returns
+				reply, err := send(ctx)
+				results <- result{reply, err, false}
+			}()
+			continue
 		case last = <-results:
 			pending, firstPending = pending-1, firstPending && !last.first
 		}
 		switch {
 		case last.err == nil:
+			s.noteResponse()
 			if firstPending { // its member may be frozen, and no timeout will reveal that
 				s.reconnect(connected)
 			}
 			return last.reply, pending > 0 || unknown != nil, nil
 		case rejected(last.err):
-			copiesLeft = 0
+			copiesLeft, dropped = 0, nil
 		default:
 			unknown = cmp.Or(unknown, last.err)
 			if memberFailed(last.err) {

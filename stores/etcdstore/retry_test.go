@@ -119,3 +119,37 @@ func TestWriteIsRetriedOnlyAfterRejection(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestAfterIdlePeriodIsRepeatedWithoutAResponse(t *testing.T) {
+	commit, timeout := response{committed: true}, response{err: context.DeadlineExceeded}
+	reset := response{err: status.Error(codes.Unavailable, "connection reset by peer")}
+	for name, tc := range map[string]struct {
+		script   []response
+		want     response
+		stray    bool
+		attempts int
+	}{
+		"distant server":      {[]response{{after: 450 * time.Millisecond, committed: true}}, commit, false, 1},
+		"slow server":         {[]response{{after: 900 * time.Millisecond, committed: true}}, commit, true, 2},
+		"dropped connection":  {[]response{noResponse, commit}, commit, true, 2},
+		"connection is reset": {[]response{reset, commit}, commit, true, 2},
+		"frozen server":       {[]response{noResponse}, timeout, true, 2},
+	} {
+		attempts := scripted(t, 1, tc.script, func(ctx context.Context, s *Store, send sender[bool]) {
+			s.noteResponse()
+			time.Sleep(idleAfter + time.Second)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+			defer cancel()
+			committed, stray, err := hedge(ctx, s, send)
+			if committed != tc.want.committed || stray != tc.stray || !errors.Is(err, tc.want.err) {
+				t.Errorf("%s: %v, stray %v, %v; want %v, %v, %v", name, committed, stray, err, tc.want.committed, tc.stray, tc.want.err)
+			}
+			if idle := s.idle(); idle != (err != nil) {
+				t.Errorf("%s: idle = %v after the result %v", name, idle, err)
+			}
+		})
+		if attempts != tc.attempts {
+			t.Errorf("%s: %d attempts, want %d", name, attempts, tc.attempts)
+		}
+	}
+}
