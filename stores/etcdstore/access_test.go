@@ -152,10 +152,10 @@ func TestWatchStartsAfterAuthTokenOfStreamExpires(t *testing.T) {
 	watching(t, s, newRequest("second", owner()))
 }
 
-// The user has only the permissions that the package documentation lists.
+// The user has only the permissions that the manual lists.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	acceptance.WantDocumented(t, "readwrite on the keys that begin with the prefix and a slash")
+	wantInManual(t, "the `readwrite` permission on the key prefix `quorum/`")
 	nodes := cluster(t, testserver.EtcdFlags("--bcrypt-cost=4"))
 	guard(t, client(t, nodes...), "worker", password)
 	c := clientOf(t, clientv3.Config{Endpoints: endpoints(nodes), Username: "worker", Password: password})

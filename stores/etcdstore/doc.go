@@ -7,39 +7,8 @@
 //	...
 //	store, err := etcdstore.New("a", client)
 //
-// A cluster counts as one store, however many members it has. A three-member cluster
-// survives the loss of a machine, and a quorum of three clusters survives the loss of
-// a cluster. To open a store from a DSN, see [Opener].
-//
-// # Requirements
-//
-// The store needs etcd 3.5.13 or later, and is tested with 3.7.3. [Store.Advice] reports
-// older versions, alarms, missing compaction, a nearly full database and etcd's gRPC proxy,
-// which is not supported. With authentication enabled, the user needs:
-//
-//	readwrite on the keys that begin with the prefix and a slash
-//
-// Set --auto-compaction-retention, for example to 5m; it is off by default. Without
-// compaction, a contended lock slows down with every past waiter, and the database
-// eventually reaches its quota and rejects all writes, including releases.
-//
-// Give each cluster a unique --initial-cluster-token. Stores are identified by their
-// cluster ID, so two clusters with default settings are mistaken for the same server.
-//
-// With password authentication, etcd checks the password whenever the store opens a
-// keep-alive stream, which takes about 50 ms of CPU at the default --bcrypt-cost. Streams
-// are reused until they have been idle for 15 seconds. Client certificates avoid this cost.
-//
-// # TTLs
-//
-// A vote is a key attached to an etcd lease. TTLs are rounded up to whole seconds, and
-// a server with default settings grants at least 2 s. The lock of a crashed holder is
-// free up to a second after its TTL. It takes longer if thousands of leases expire
-// together, because etcd revokes at most 1,000 per second. A leader election restarts all
-// leases, which delays expiry.
-//
-// A defect in etcd can end a lock early: a leader that resumes after a pause longer than the
-// TTL may revoke leases that its successor has renewed. Fencing tokens still increase.
+// To open a store from a DSN, see [Opener]. docs/stores/etcd.md covers the server's settings, the
+// permissions, expiry and restores.
 //
 // # Requests
 //
@@ -51,16 +20,17 @@
 // Acquire takes one round trip if the client can predict the lock's state and reuse the
 // lease of an earlier lock, and two otherwise. Extend and Release normally take one. They
 // take two if another process acquired or renewed the vote, as does a Release by a reader or after
-// the front of the queue has changed. A wrong prediction costs a third round trip, as does
-// a waiter that joins while a lock is held after a predicted acquisition. An Extend to a longer
-// TTL takes three, because it moves the vote to a new lease.
+// a change at the front of the queue that no watch has reported. A wrong prediction costs a third
+// round trip. An Extend to a longer TTL takes three, because it moves the vote to a new lease.
 //
-// Every acquisition updates the lock's token counter and renews a lease. Each lock needs its own
-// lease and keep-alive message, because renewing a shared lease would keep abandoned locks alive.
+// A vote is a key attached to an etcd lease. Every acquisition updates the lock's token counter and
+// renews a lease. Each lock needs its own lease and keep-alive message, because renewing a shared
+// lease would keep abandoned locks alive. Keep-alive streams are reused until they have been idle
+// for 15 seconds, because etcd checks the password for each new one.
 //
-// Waiters are served in arrival order, and watches notify them of their turn. Passing a lock on
-// takes a read of the queue and two sequential writes, the release and the next acquisition.
-// concurrency.Mutex waits only for the release.
+// Waiters are served in arrival order, and watches notify them of their turn. Passing a lock from one
+// writer to the next normally takes two round trips, the release and the next acquisition.
+// concurrency.Mutex writes only the release.
 //
 // A request that a member rejects because it has no leader is repeated on the next endpoint.
 // If a member fails or has not responded within a fifth of the call timeout, the store also
@@ -70,6 +40,11 @@
 // After a request times out or a later copy overtakes it, the store makes the client reconnect
 // by resetting its endpoints, at most once every five seconds. Other requests on the client are
 // not affected. Silent watches are probed after 10 to 15 seconds.
+//
+// After ten seconds without a response, a request that has used half of its time also makes the
+// client reconnect, and is then sent again. An idle store sends nothing.
+//
+// A running client detects a restored backup by a revision or a counter that has decreased.
 //
 // # Stored keys
 //
@@ -95,15 +70,4 @@
 // minutes, and values after 30 days. So that short-lived processes contribute, a store's
 // first Release or its Close may wait for one page of cleanup, for at most 250 ms each for
 // counters and values.
-//
-// # Data loss
-//
-// etcd writes to disk before it responds, so a restart loses nothing. After a cluster is
-// wiped or restored from a backup, the store is quarantined for MaxTTL and then continues
-// with higher fencing tokens; see [quorum.HighWater]. A new cluster looks the same, so run
-// quorum init or Locker.Init to skip the wait.
-//
-// Only a running client can detect a restored backup, by a revision or a counter that has
-// decreased. Detection is not guaranteed, so always declare a restore with
-// quorum init --forgotten or Locker.Forgotten.
 package etcdstore

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -123,7 +124,7 @@ func TestDatabaseAboveDefaultQuotaGetsNoAdviceIfQuotaIsUnknown(t *testing.T) {
 	}
 }
 
-// TestDocumentedLimits compares the package's documentation with the store's
+// TestDocumentedLimits compares the documentation with the store's
 // limits. Comments name the tests that show the other statements.
 func TestDocumentedLimits(t *testing.T) {
 	s, err := etcdstore.New("a", new(clientv3.Client))
@@ -138,12 +139,26 @@ func TestDocumentedLimits(t *testing.T) {
 	if l != want {
 		t.Errorf("Limits = %+v, want %+v", l, want)
 	}
-	acceptance.WantDocumented(t,
-		"TTLs are rounded up to whole seconds",
-		"free up to a second after its TTL",                            // TestLockOfKilledHolderExpires
-		"Extend and Release normally take one",                         // TestRoundTrips
-		"readwrite on the keys that begin with the prefix and a slash", // TestExpiredAuthTokenIsRenewed
+	acceptance.WantDocumented(t, "Extend and Release normally take one") // TestRoundTrips
+	wantInManual(t,
+		"etcd rounds TTLs up to whole seconds",
+		"expires up to a second after its TTL", // TestLockOfKilledHolderExpires
 	)
+}
+
+// wantInManual fails the test unless the store's page contains each of texts, ignoring line breaks.
+func wantInManual(t *testing.T, texts ...string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/stores/etcd.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	words := strings.Join(strings.Fields(string(page)), " ")
+	for _, text := range texts {
+		if !strings.Contains(words, text) {
+			t.Errorf("docs/stores/etcd.md does not contain %q", text)
+		}
+	}
 }
 
 func TestRotatedDSNAppliesToRunningStore(t *testing.T) {

@@ -130,30 +130,28 @@ func TestProtocolConstants(t *testing.T) {
 	}
 }
 
-// documentedRole is the Role in the package's documentation.
-func documentedRole(t testing.TB) string {
+// manual returns the store's page.
+func manual(t testing.TB) string {
 	t.Helper()
-	source, err := os.ReadFile("doc.go")
+	page, err := os.ReadFile("../../docs/stores/kubernetes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	const first = "//\tapiVersion: rbac"
-	_, rest, ok := strings.Cut(string(source), first)
-	if !ok {
-		t.Fatal("doc.go has no Role")
-	}
-	var role strings.Builder
-	for line := range strings.Lines(first + rest) {
-		text, indented := strings.CutPrefix(line, "//\t")
-		if !indented {
-			break
-		}
-		role.WriteString(text)
-	}
-	return role.String()
+	return string(page)
 }
 
-// TestDocumentedLimits compares the package's documentation with the store's
+// documentedRole is the Role in the manual.
+func documentedRole(t testing.TB) string {
+	t.Helper()
+	_, rest, _ := strings.Cut(manual(t), "```yaml\n")
+	role, _, _ := strings.Cut(rest, "```")
+	if !strings.Contains(role, "kind: Role\n") {
+		t.Fatal("docs/stores/kubernetes.md has no Role")
+	}
+	return role
+}
+
+// TestDocumentedLimits compares the documentation with the store's
 // limits. Comments name the tests that verify the other statements.
 func TestDocumentedLimits(t *testing.T) {
 	s, err := kubestore.New("a", &rest.RESTClient{}, "locks")
@@ -167,10 +165,16 @@ func TestDocumentedLimits(t *testing.T) {
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
 	}
-	acceptance.WantDocumented(t,
-		fmt.Sprintf("TTLs are exact, from %.0f s", want.MinTTL.Seconds()),
-		"after its TTL for a client that has watched it all the time, and after up to twice that for one that came later",                                // TestVoteExpiresByObserverClock
-		"Acquire takes three round trips, and one when it is rejected. Extend takes two, and Release one. The first Acquire of a new key takes two more", // TestRoundTrips
-		"verbs: [get, list, watch, create, update, delete]",                                                                                              // TestConformanceKubernetes
-	)
+	acceptance.WantDocumented(t, // TestRoundTrips
+		"Acquire takes three round trips, and one when it is rejected. Extend takes two, and Release one. The first Acquire of a new key takes two more")
+	page := strings.Join(strings.Fields(manual(t)), " ")
+	for _, text := range []string{
+		fmt.Sprintf("The minimum TTL is %.0f s", want.MinTTL.Seconds()),
+		"unchanged for a full TTL considers the lock expired, which takes up to twice the TTL", // TestVoteExpiresByObserverClock
+		"verbs: [get, list, watch, create, update, delete]",                                    // TestConformanceKubernetes
+	} {
+		if !strings.Contains(page, text) {
+			t.Errorf("docs/stores/kubernetes.md does not contain %q", text)
+		}
+	}
 }
