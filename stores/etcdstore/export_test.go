@@ -56,6 +56,7 @@ func MakeIdle(s *Store) {
 	s.StopCleanup(context.Background())
 	s.advice.background.Close()
 	s.responded.Store(0)
+	s.reconnected.Store(0)
 }
 
 // Reconnect replaces the connections of a store's client, regardless of when it last did so.

@@ -28,7 +28,12 @@ func newWatchingClient(t *testing.T, node *testserver.EtcdNode) *watchingClient 
 	w, c := wired(t, node)
 	s := store(t, c)
 	etcdstore.SetClock(s, new(manualClock).now)
-	wakes, _ := watching(t, s, newRequest("k", quorum.Owner{}))
+	wakes, end := watching(t, s, newRequest("k", quorum.Owner{}))
+	t.Cleanup(func() {
+		if err := end(); err != nil {
+			t.Errorf("the watch failed: %v", err)
+		}
+	})
 	return &watchingClient{w, s, wakes}
 }
 
