@@ -1,6 +1,7 @@
 package etcdstore
 
 import (
+	"context"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,6 +33,30 @@ func FreezeTurn(s *Store, name string, f func()) {
 	s.scopes.with(name, func(l *watchedLock) { saved = *l })
 	f()
 	s.scopes.with(name, func(l *watchedLock) { l.turn = saved.turn })
+}
+
+// ReportedWaiter returns the key of the waiter that a watch has last reported for a lock, or "".
+func ReportedWaiter(s *Store, name string) (key string) {
+	s.scopes.with(name, func(l *watchedLock) {
+		if l.joined != nil {
+			key = string(l.joined.Key)
+		}
+	})
+	return key
+}
+
+// ForgetWaiter discards the waiter that a watch has last reported for a lock.
+func ForgetWaiter(s *Store, name string) {
+	s.scopes.with(name, func(l *watchedLock) { l.joined = nil })
+}
+
+// MakeIdle makes a store behave as if it had received no response for a long time. It ends the
+// background requests, whose responses would undo that.
+func MakeIdle(s *Store) {
+	s.StopCleanup(context.Background())
+	s.advice.background.Close()
+	s.responded.Store(0)
+	s.reconnected.Store(0)
 }
 
 // Reconnect replaces the connections of a store's client, regardless of when it last did so.
