@@ -41,7 +41,7 @@ DEMOTED = ("READONLY", "MASTERDOWN")  # the server is a replica, and its address
 TRANSIENT = ("LOADING", "BUSY", "NOSCRIPT", "TRYAGAIN")
 REMEDIES = {
     "NOAUTH": "this client does not support passwords",
-    "NOPERM": "give the default user the permissions in stores/redisstore/doc.go",
+    "NOPERM": "give the default user the permissions in docs/stores/redis.md",
     "READONLY": "if this outlasts a failover, use the address of the primary",
     "MASTERDOWN": "if this outlasts a failover, use the address of the primary",
     "OOM": "free memory on the server, or raise maxmemory",

@@ -69,7 +69,14 @@ func TestMutualTLS(t *testing.T) {
 // The test withholds one documented permission at a time.
 func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 	t.Parallel()
-	acceptance.WantDocumented(t, "USAGE on the schema SELECT, INSERT and UPDATE on its three tables DELETE on the tables lock and value")
+	page, err := os.ReadFile("../../docs/stores/postgresql.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const documented = "`USAGE` on the schema, `SELECT`, `INSERT` and `UPDATE` on its tables, `DELETE` on `lock` and `value`"
+	if !strings.Contains(strings.Join(strings.Fields(string(page)), " "), documented) {
+		t.Errorf("docs/stores/postgresql.md does not contain %q", documented)
+	}
 	owner, p := pool(t, shared(t).URL()), pool(t, as(t, "lacking"))
 	permissions := []struct{ right, on string }{{"usage", "schema %s"}}
 	for _, table := range []string{"lock", "record", "value"} {

@@ -8,17 +8,7 @@
 //	err = store.Setup(ctx) // once for each database
 //
 // To open a store from a DSN, see [Opener]. docs/stores/postgresql.md covers the server's settings,
-// connections, poolers and failover.
-//
-// # Permissions
-//
-// [Store.Setup] needs CREATE on the database, or a schema that its user owns. Other users
-// need:
-//
-//	USAGE on the schema
-//	SELECT, INSERT and UPDATE on its three tables
-//	DELETE on the tables lock and value
-//	EXECUTE on its functions, which is granted by default
+// permissions, connections, poolers and failover.
 //
 // # Requests
 //

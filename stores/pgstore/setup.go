@@ -28,7 +28,7 @@ const setupLimit = 30 * time.Second
 // server's clock, and values are unavailable if their table is missing.
 //
 // Setup grants no permissions, except that it copies those of the lock table to a new value
-// table. The package documentation lists what other users need.
+// table. docs/stores/postgresql.md lists what other users need.
 func (s *Store) Setup(ctx context.Context) error {
 	locks, err := s.setup(ctx)
 	if locks {

@@ -60,15 +60,15 @@ func TestConformanceRedis(t *testing.T) {
 	})
 }
 
-// documentedRules returns the ACL rules in the package documentation.
+// documentedRules returns the ACL rules in the manual.
 func documentedRules(t *testing.T) (rules []string) {
 	t.Helper()
-	doc, err := os.ReadFile("doc.go")
+	doc, err := os.ReadFile("../../docs/stores/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(doc)) {
-		if rule, ok := strings.CutPrefix(strings.TrimSpace(line), "//\tACL SETUSER locks "); ok {
+		if rule, ok := strings.CutPrefix(strings.TrimSpace(line), "ACL SETUSER locks "); ok {
 			rules = append(rules, strings.Fields(rule)...)
 		}
 	}

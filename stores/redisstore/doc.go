@@ -5,39 +5,8 @@
 //	}))
 //
 // [Opener] creates a client from a DSN and closes it with the store. [New] uses your client and
-// leaves it open. docs/stores/redis.md covers the server's settings, the clients and failover.
-//
-// # Permissions
-//
-// Redis checks both the commands that the store sends and those that its scripts call.
-// WATCH is used only by earlier releases and with clients of custom types.
-//
-//	ACL SETUSER locks on >secret ~{quorum}:* +evalsha +script|load +watch +unwatch +info +select
-//	ACL SETUSER locks +time +get +set +mget +del +pexpire +pttl +@hash +@sortedset +publish
-//
-// SCAN lists locks and finds the highest fencing token when a store recovers:
-//
-//	ACL SETUSER locks +scan
-//
-// Notifications need channels. Without the second pattern, a crashed waiter blocks the queue
-// until its turn expires. Without the third, manually deleted votes are not reported.
-//
-//	ACL SETUSER locks +subscribe +unsubscribe +ping
-//	ACL SETUSER locks resetchannels &{quorum}:wake:* &{quorum}:waiter:* &__keyspace@*__:*
-//
-// The fast handover needs two more commands. Without them, a handover takes two round trips.
-//
-//	ACL SETUSER locks +blpop +rpush
-//
-// To be warned about clients that disagree about [VoteAfterRestart], also allow the key pattern
-// of the other prefix's record: {quorum-unguarded}:record, or {quorum}:record with that option.
-// On a Cluster, the check reads only the record of the first partition, which clients use when
-// they start, so it can miss a client that has been running for longer.
-//
-// [WaitReplicas] also needs +wait, and [Durable] needs +config|get. A Cluster needs
-// +cluster|slots and the patterns ~{quorum:* and &{quorum:*. go-redis first tries CLUSTER SHARDS, so
-// +cluster|shards keeps that out of the ACL log. Anyone who can read the keys or channels of a
-// prefix learns owner IDs and can release their locks.
+// leaves it open. docs/stores/redis.md covers the server's settings, the ACL rules, the clients and
+// failover.
 //
 // # Stored data
 //
@@ -69,7 +38,8 @@
 // Votes expire by the server's clock, with microsecond resolution. The shortest TTL is 1 ms.
 // Acquire, Extend and Release each take one script call and one round trip. A new client first
 // reads INFO, and uploads the scripts only if the server lacks them. A client that may send a request
-// twice, because its MaxRetries is not -1, needs a tombstone for every release.
+// twice, because its MaxRetries is not -1, needs a tombstone for every release. WATCH is used only by
+// earlier releases and with clients of custom types.
 //
 // Concurrent calls share round trips, and up to 64 of them share one script call. A batched
 // call that needs the full script, for example because the lock is held, takes a second round
