@@ -39,6 +39,24 @@ func TestContendedLockTakesThreeRequests(t *testing.T) {
 	l.drain()
 }
 
+// TestShortQueueIsHandedOverInThreeRequests counts the requests from the release until the successor has
+// the lock, apart from its watch.
+func TestShortQueueIsHandedOverInThreeRequests(t *testing.T) {
+	l := newBusyLock(t, 1)
+	for round := range 6 {
+		previous := l.holder().store
+		before := l.requests[previous].n.Load()
+		successor := l.handOver()
+		release, before := l.requests[previous].n.Load()-before, l.requests[successor.store].n.Load()
+		l.acquire(successor)
+		if acquire := l.requests[successor.store].n.Load() - before; round > 1 && (release != 2 || acquire != 1) {
+			t.Errorf("handover %d took %d requests to release and %d to acquire, want 2 and 1", round, release, acquire)
+		}
+		l.acquire(l.waiter(previous))
+	}
+	l.drain()
+}
+
 // TestOutdatedHandoverMatchesTheModel changes the lock after the successor has read its wake key.
 func TestOutdatedHandoverMatchesTheModel(t *testing.T) {
 	for name, change := range map[string]func(l *busyLock, successor *caller, other caller){
