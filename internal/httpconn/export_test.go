@@ -1,3 +1,3 @@
 package httpconn
 
-const FailureLimit, MaxIdle = failureLimit, maxIdle
+const FailureLimit = failureLimit

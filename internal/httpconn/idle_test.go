@@ -10,7 +10,6 @@ import (
 	"github.com/quorumlock/quorum/internal/httpconn"
 )
 
-// TestReconnectReplacesUntracedConnections checks that a request survives the closing of its connection.
 func TestConnectionThatWasIdleForLongIsNotUsed(t *testing.T) {
 	for idle, wantClosed := range map[time.Duration]bool{httpconn.MaxIdle / 2: false, httpconn.MaxIdle + time.Second: true} {
 		conn, peer := net.Pipe()

@@ -12,9 +12,10 @@ import (
 	"time"
 )
 
-// maxIdle is how long an HTTP/1 connection may be idle and still be used. A request on one that a
-// gateway has dropped would time out, and cannot be repeated.
-const maxIdle = 10 * time.Second
+// MaxIdle is how long a connection may be idle and still be used. A request on one that a gateway has
+// dropped would time out, and cannot be repeated. A [Tracker] enforces it for HTTP/1. For HTTP/2, use it
+// as the transport's IdleConnTimeout.
+const MaxIdle = 10 * time.Second
 
 // Tracker replaces connections that net/http would keep using: those that a NAT or load
 // balancer has dropped silently, and those to a failed server whose address has moved. After
@@ -81,7 +82,7 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 			case r.conn == c.shared.conn:
 			case isHTTP2(r.conn):
 				c.shared = sharedConn{conn: r.conn}
-			case info.WasIdle && (info.IdleTime > maxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)):
+			case info.WasIdle && (info.IdleTime > MaxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)):
 				// Closing a stale connection here also catches those that no traced request has
 				// used. Nothing has been written yet, so net/http normally retries on another one.
 				closeNow(r.conn)

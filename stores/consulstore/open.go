@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
@@ -114,9 +115,10 @@ func newClient(source *credentials.Source) (*api.Client, *connections, error) {
 	// removes this one from every request.
 	config := &api.Config{Address: dsn.Host, Scheme: "http", Token: "placeholder"}
 	transport := &http.Transport{
-		MaxIdleConnsPerHost: idleConnections, IdleConnTimeout: time.Minute,
-		ForceAttemptHTTP2:  true, // a custom TLS dialer would otherwise disable it
-		DisableCompression: true, // compressing a response costs the agent more than producing it
+		MaxIdleConnsPerHost: idleConnections,
+		IdleConnTimeout:     httpconn.MaxIdle, // the Tracker applies this limit only to HTTP/1
+		ForceAttemptHTTP2:   true,             // a custom TLS dialer would otherwise disable it
+		DisableCompression:  true,             // compressing a response costs the agent more than producing it
 	}
 	port := ":8500"
 	if files != nil {
