@@ -21,6 +21,7 @@ const (
 	InboxSlots             = inboxSlots
 	NodeRetry              = nodeRetry
 	MaxTurns               = maxTurns
+	MinStreak              = minStreak
 )
 
 // SetWall sets the clock that the high-water mark follows.

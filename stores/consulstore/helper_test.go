@@ -124,7 +124,9 @@ func (j *wallClock) of(s *consulstore.Store) { s.SetWall(j.Now) }
 func (j *wallClock) skipRetention()          { j.Advance(maxTTL + 2*consulstore.StepPeriod + time.Second) }
 
 // intercepted returns a store whose requests f can intercept.
-func intercepted(t *testing.T, node *testserver.ConsulNode, f func(*http.Request) (*http.Response, error)) *consulstore.Store {
+func intercepted(
+	t *testing.T, node *testserver.ConsulNode, f func(*http.Request) (*http.Response, error), options ...consulstore.Option,
+) *consulstore.Store {
 	t.Helper()
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
@@ -139,7 +141,7 @@ func intercepted(t *testing.T, node *testserver.ConsulNode, f func(*http.Request
 	if err != nil {
 		t.Fatal(err)
 	}
-	return store(t, c)
+	return store(t, c, options...)
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)

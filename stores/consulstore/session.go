@@ -123,10 +123,46 @@ func (s *Store) takeSpare(ttl time.Duration) *session {
 	return nil
 }
 
+// covers reports whether a session lasts for its whole TTL from now. A tenth of the padding allows for clock drift.
+func (s *Store) covers(of *session) bool {
+	return s.clock.Now().Sub(of.renewed) < padding(of.ttl)*9/10
+}
+
+// reserveSpare takes a spare session for the owner's vote, if there is one. It leaves the renewal to
+// [call.startRenewal].
+func (c *call) reserveSpare() {
+	c.unused = c.takeSpare(c.Request.TTL)
+	if c.unused != nil && !c.covers(c.unused) {
+		c.unrenewed = c.unused
+	}
+}
+
+// startRenewal renews the session of the plan's vote if that is still due, concurrently with the transaction.
+// The caller must call wait, which reports whether the vote would last for its TTL. The order of the two
+// requests is irrelevant: a session that has ended can neither lock a key nor be renewed.
+func (c *call) startRenewal(ctx context.Context, p *plan) (wait func() (lasts bool)) {
+	due := p.own
+	if due == nil || due != c.unrenewed {
+		return func() bool { return true }
+	}
+	result := make(chan *session, 1)
+	go func() { // ends with its request, which wait waits for
+		renewed, _ := c.renew(ctx, due) // after an error, the call continues with another session
+		result <- renewed
+	}()
+	return func() bool {
+		p.own = <-result
+		if c.unused == due { // otherwise the transaction has found that it was destroyed
+			c.unused = p.own
+		}
+		return p.own != nil
+	}
+}
+
 // obtain returns a spare or new session that lasts for at least ttl from now.
 func (s *Store) obtain(ctx context.Context, ttl time.Duration) (*session, error) {
 	if of := s.takeSpare(ttl); of != nil {
-		if s.clock.Now().Sub(of.renewed) < padding(ttl)*9/10 { // the rest allows for clock drift
+		if s.covers(of) {
 			return of, nil
 		}
 		renewed, err := s.renew(ctx, of)
