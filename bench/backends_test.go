@@ -116,7 +116,7 @@ func (k backend) compare(b *testing.B, r *report) {
 		{"Client CPU (µs)", "client CPU", whole}, {"Server CPU (µs)", "server CPU", whole}, {"Longest wait (ms)", "longest", millis},
 	}, "Workload", "Lock")
 	runWorkloads(b, s, rows, out.addSetting, oneClientWorkload, uncontendedWorkload("one client, new keys", oneOnNewKeys),
-		uncontendedWorkload("two clients in turns", twoInTurns), goroutinesWorkload, contendedWorkload(k.contenders))
+		uncontendedWorkload("two clients in turns", twoInTurns), goroutinesWorkload, contendedWorkload(2), contendedWorkload(k.contenders))
 	r.show(strings.ToLower(k.name), out)
 }
 

@@ -36,6 +36,7 @@ var sections = []section{
 	{"postgresql", postgresBackend.compare},
 	{"etcd", etcdBackend.compare},
 	{"consul", consulBackend.compare},
+	{"network", network},
 	{"clusters", clusters},
 	{"mixed", mixedQuorums},
 	{"capacity", capacity},
