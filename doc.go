@@ -79,8 +79,10 @@
 // server does not vote for [MaxTTL] after a restart or a failover, so if it is the only store,
 // locking pauses for that long. MaxTTL is one minute by default, and no TTL may exceed it.
 //
-// If every store has a queue (see [Limits]), processes are served in FIFO order unless a message
-// is lost. Each Acquire is a separate owner, even within one process. Locks are not reentrant:
+// If every store has a queue (see [Limits]), processes are served in FIFO order, with the rare
+// exceptions that docs/design/edge-cases.md lists under "Overtaken waiters".
+//
+// Each Acquire is a separate owner, even within one process. Locks are not reentrant:
 // acquiring a lock with the context of the lease that holds it fails immediately.
 //
 // # Fencing

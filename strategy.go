@@ -43,8 +43,7 @@ func (v Votes) Len() int { return core.Set(v).Len() }
 // Consensus requires a strict majority of the stores, such as 2 of 3, 3 of 4 or 3 of 5.
 func Consensus() Strategy { return consensus{} }
 
-// Unanimous requires every store and tolerates no failures. It is intended for migrating between
-// sets of stores.
+// Unanimous requires every store and tolerates no failures.
 func Unanimous() Strategy { return unanimous{} }
 
 // AtLeast requires any k stores. [Combine] rejects a k that is not a strict majority. A larger k
