@@ -20,7 +20,6 @@ func TestDocumentedStoreLimits(t *testing.T) {
 	}
 	_, table, _ := strings.Cut(string(text), "\n## Capabilities\n")
 	table, _, _ = strings.Cut(table, "\n## ")
-	yes := map[bool]string{true: "yes", false: "no"}
 	for kind, dsn := range map[string]string{
 		"Redis": "redis://h:1?name=a", "etcd": "etcd://h:1?name=a", "Consul": "consul://h:1?name=a", "PostgreSQL": "postgres://u@h:1/d?name=a",
 	} {
@@ -32,8 +31,8 @@ func TestDocumentedStoreLimits(t *testing.T) {
 				}
 			}
 		}
-		if len(cells) != 6 {
-			t.Errorf("%s has a row of %d cells, want 6: %q", kind, len(cells), cells)
+		if len(cells) != 5 {
+			t.Errorf("%s has a row of %d cells, want 5: %q", kind, len(cells), cells)
 			continue
 		}
 		u, err := url.Parse(dsn)
@@ -49,6 +48,9 @@ func TestDocumentedStoreLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 			l := s.Limits()
+			if !l.Shares {
+				t.Errorf("%s has no read locks, but the page says that all stores do", kind)
+			}
 			grain := l.Grain.String()
 			if l.Grain == 0 {
 				grain = "exact"
@@ -59,7 +61,7 @@ func TestDocumentedStoreLimits(t *testing.T) {
 			} else if l.Watches {
 				waiters = "notified"
 			}
-			for i, want := range map[int]string{1: fmt.Sprintf("%v, %s", l.MinTTL, grain), 2: yes[l.Shares], 3: waiters} {
+			for i, want := range map[int]string{1: fmt.Sprintf("%v, %s", l.MinTTL, grain), 2: waiters} {
 				if cells[i] != want {
 					t.Errorf("%s: column %d is %q, but the store reports %q", kind, i+1, cells[i], want)
 				}
