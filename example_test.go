@@ -59,6 +59,44 @@ func ExampleLocker_Do() {
 }
 
 // Leases are renewed automatically. With NoRenew, extend them yourself.
+// Each store module provides an Opener for its URL schemes, such as redisstore.Opener for redis://.
+func ExampleOpen() {
+	ctx := context.Background()
+	stores, err := quorum.Open(ctx, []string{"memory://a", "memory://b", "memory://c"}, memstore.Opener())
+	if err != nil {
+		log.Fatal(err)
+	}
+	locks, err := quorum.New(stores)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx) // also closes the stores
+
+	lease, err := locks.Acquire(ctx, "report")
+	fmt.Println(len(lease.Votes()), "stores,", err)
+	// Output: 3 stores, <nil>
+}
+
+// A tick that has succeeded does not run again, on this machine or any other.
+func ExampleLocker_Once() {
+	ctx := context.Background()
+	locks := locksInMemory()
+	defer locks.Close(ctx)
+
+	for _, day := range []string{"2026-12-23", "2026-12-23", "2026-12-24"} {
+		err := locks.Once(ctx, "invoices", day, func(context.Context, *quorum.Lease) error {
+			fmt.Println("sending the invoices of", day)
+			return nil
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// sending the invoices of 2026-12-23
+	// sending the invoices of 2026-12-24
+}
+
 func ExampleLease_Extend() {
 	ctx := context.Background()
 	locks := locksInMemory(quorum.TTL(10*time.Second), quorum.NoRenew())
