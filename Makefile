@@ -34,9 +34,10 @@ rules:
 cross_packages := ./clock ./internal/platform ./internal/testserver ./stores/filestore ./stores/sqlitestore ./cmd/quorum ./cmd/quorum/internal/job
 cross_vet := GOGC=400 CGO_ENABLED=0 go vet -tags noclusters '-gcflags=all=-dwarf=false -N -l' $(cross_packages)
 
-cross: ## compile and vet the code that depends on the operating system for macOS and Windows
+cross: ## compile and vet the code that depends on the operating system for macOS and Windows, and the library and the CLI for a 32-bit system
 	GOOS=darwin GOARCH=arm64 $(cross_vet)
 	GOOS=windows GOARCH=amd64 $(cross_vet)
+	GOOS=linux GOARCH=386 $(cross_vet) $(or $(PACKAGES),./... ./config ./stores/pgstore ./stores/redisstore)
 
 test: ## run the unit, property and simulation tests; needs no servers; PACKAGES=./internal/core selects some
 	@scripts/test unit $(PACKAGES)

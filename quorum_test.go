@@ -3,6 +3,8 @@ package quorum_test
 import (
 	"context"
 	"fmt"
+	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,13 +37,17 @@ MaxHold 0s
 Mode exclusive
 Label ""
 Observe false
-WithClock *clock.system
+WithClock the system's
 Cluster false
 `
 
 func TestDefaultSettings(t *testing.T) {
-	if got := quorum.Defaults(); got != defaultTable {
-		t.Errorf("the defaults are\n%s\nwant\n%s", got, defaultTable)
+	want := strings.Replace(defaultTable, "the system's", fmt.Sprintf("%T", clock.System()), 1)
+	if runtime.GOOS == "windows" {
+		want = strings.Replace(want, "0.01 2ms", "0.01 18ms", 1)
+	}
+	if got := quorum.Defaults(); got != want {
+		t.Errorf("the defaults are\n%s\nwant\n%s", got, want)
 	}
 }
 

@@ -108,7 +108,7 @@ func TestWeighted(t *testing.T) {
 	wantRejected(t, quorum.Weighted(map[string]int{"a": 1, "b": 1}), abc, `no weight for store "c"`)
 	wantRejected(t, quorum.Weighted(map[string]int{"a": 1, "b": 1, "c": 1, "d": 1}), abc, `unknown store "d"`)
 	wantRejected(t, quorum.Weighted(map[string]int{"a": 1, "b": 1, "c": 0}), abc, `weight 0 of store "c"`)
-	wantRejected(t, quorum.Weighted(map[string]int{"a": 1, "b": 1, "c": 1 << 40}), abc, `of store "c"`)
+	wantRejected(t, quorum.Weighted(map[string]int{"a": 1, "b": 1, "c": 1 << 30}), abc, `of store "c"`)
 	given := map[string]int{"a": 3, "b": 1, "c": 1}
 	s := quorum.Weighted(given)
 	given["a"] = 1 // too late to matter

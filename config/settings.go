@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +41,7 @@ func newSettings() *Settings {
 	return &Settings{
 		strategy: quorum.Consensus(), ttl: 15 * time.Second, maxTTL: time.Minute, order: quorum.QuorumAtOnce,
 		minBackoff: 10 * time.Millisecond, maxBackoff: time.Second, releaseLimit: 5 * time.Second, inFlight: 256,
-		driftRate: 0.01, driftFixed: 2 * time.Millisecond, from: map[string]string{},
+		driftRate: 0.01, driftFixed: defaultDriftFixed(), from: map[string]string{},
 	}
 }
 
@@ -214,4 +215,12 @@ func (s *Settings) needsRestart(next *Settings) string {
 		}
 	}
 	return ""
+}
+
+// defaultDriftFixed returns the default that [quorum.Drift] documents.
+func defaultDriftFixed() time.Duration {
+	if runtime.GOOS == "windows" {
+		return 18 * time.Millisecond
+	}
+	return 2 * time.Millisecond
 }

@@ -24,7 +24,8 @@ func unsupported(name, short string) *cobra.Command {
 		Short:              short + " (not supported on " + runtime.GOOS + ")",
 		DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return exit.Usagef("quorum %s is not supported on %s", name, runtime.GOOS)
+			return exit.Usagef("quorum %s is not supported on %s, because it needs Unix signals; "+
+				"run it in WSL or a Linux container, or take the lock from Go or Python", name, runtime.GOOS)
 		},
 	}
 }

@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -65,7 +66,7 @@ func (r *renewals) runUntil(end time.Duration) {
 			}
 			r.replies = append(r.replies, reply{r.now.Add(max(took, ms)), c, outcome})
 		}
-		slices.SortStableFunc(r.replies, func(a, b reply) int { return int(a.at - b.at) })
+		slices.SortStableFunc(r.replies, func(a, b reply) int { return cmp.Compare(a.at, b.at) })
 		switch next := r.Next(); {
 		case len(r.replies) > 0 && r.replies[0].at <= min(next, at(end)):
 			first := r.replies[0]

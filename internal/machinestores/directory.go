@@ -7,12 +7,17 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"strconv"
 )
 
 // Directory, if not empty, replaces the directory of [Local]. Tests set it, directly or with the
 // linker's -X flag, so that they never touch the user's locks.
 var Directory string
+
+// ErrNoLocalStore explains why a store on this machine cannot be used on Windows.
+var ErrNoLocalStore = errors.New("the local, file and SQLite stores are not supported on Windows; " +
+	"set QUORUM_STORES to a server, such as redis://localhost:6379")
 
 // IsLocalDirectory reports whether path is the directory that [Local] stands for.
 func IsLocalDirectory(path string) bool {
@@ -26,6 +31,9 @@ func IsLocalDirectory(path string) bool {
 func defaultDirectory() (string, error) {
 	if Directory != "" {
 		return Directory, nil
+	}
+	if runtime.GOOS == "windows" {
+		return "", ErrNoLocalStore
 	}
 	uid := os.Geteuid()
 	if uid == 0 {

@@ -92,7 +92,7 @@ func TestWaitIsLogged(t *testing.T) {
 		}
 		must(t, l, "k")
 		synctest.Wait()
-		wantLines(t, "the lock of a dead holder", log.take(), `level=INFO msg="lock acquired that its last holder did not release" key=k token=… holder="api.test on …" waited=1s left=14.8s`)
+		wantLines(t, "the lock of a dead holder", log.take(), `level=INFO msg="lock acquired that its last holder did not release" key=k token=… holder="`+programName+` on …" waited=1s left=14.8s`)
 	})
 }
 

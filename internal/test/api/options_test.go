@@ -247,7 +247,7 @@ func TestLabelIdentifiesHolder(t *testing.T) {
 			}
 		}
 		must(t, b.locker(), "no label")
-		for key, says := range map[string]string{"k": "held by the nightly job (", "long": "held by ééé", "no label": "held by api.test on "} {
+		for key, says := range map[string]string{"k": "held by the nightly job (", "long": "held by ééé", "no label": "held by " + programName + " on "} {
 			if _, err := b.locker().TryAcquire(t.Context(), key); !errors.Is(err, quorum.ErrHeld) ||
 				!strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "?") {
 				t.Errorf("the contender's error is %v, want it to contain %q", err, says)

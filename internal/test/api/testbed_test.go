@@ -2,6 +2,8 @@ package api_test
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +19,9 @@ import (
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
+
+// programName begins the default label. It ends in .exe on Windows.
+var programName = filepath.Base(os.Args[0])
 
 // bed is a test bed: a set of memory stores, each behind a wrapper that can make its calls
 // fail, in a synctest bubble, where time passes only while all goroutines wait.

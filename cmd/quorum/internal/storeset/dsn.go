@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -55,6 +56,8 @@ var hostAndPort = regexp.MustCompile(`^[A-Za-z0-9.-]+(:[0-9]{1,5})?$`)
 
 func checkDSN(text string) (string, error) {
 	switch {
+	case runtime.GOOS == "windows" && isOnThisMachine(text): // before its path is mistaken for a password
+		return "", machinestores.ErrNoLocalStore
 	case strings.EqualFold(text, machinestores.Local):
 		return machinestores.Expand(text) // missing parent directories are created
 	case text == "":
@@ -113,4 +116,10 @@ func checkPath(u *url.URL, kind string) (string, error) {
 // HasPassword reports whether a DSN contains a secret.
 func HasPassword(dsns ...string) bool {
 	return slices.ContainsFunc(dsns, func(dsn string) bool { return quorum.MaskDSN(dsn) != dsn })
+}
+
+// isOnThisMachine reports whether a DSN names a file or SQLite store.
+func isOnThisMachine(dsn string) bool {
+	scheme, _, _ := strings.Cut(dsn, ":")
+	return strings.EqualFold(scheme, "file") || strings.EqualFold(scheme, "sqlite")
 }
