@@ -19,6 +19,7 @@ jobs:
         include:
           - { name: versions, command: make test-matrix SEED=$GITHUB_RUN_ID }
           - { name: oldest, command: make oldest }
+          - { name: 32-bit, command: make cross PACKAGES=github.com/quorumlock/quorum/... }
           - { name: searches, command: make exhaustive }
           - { name: simulation, command: make sim SIM_TIME=60m SEED=$GITHUB_RUN_ID }
           - { name: unit, command: make test SEED=$GITHUB_RUN_ID }
