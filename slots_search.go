@@ -18,6 +18,8 @@ import (
 const (
 	singleProbes = 4 // probes before the first wave of several slots
 	firstWave    = 8 // the number of slots whose queues a waiter joins at once, at first
+
+	stayRoundTrips = 30 // prolongs a brief stay in the queues, so that leaving and joining take a small part of it
 )
 
 // candidates returns the indexes of the slots in random order, except those that the caller holds.
@@ -95,8 +97,9 @@ func (c *slotCall) probeWave(ctx context.Context, wave []int, s *settings) []slo
 }
 
 // gather joins the queues of at most limit slots, and keeps the first slot that it gets. It returns
-// nil without a slot if ctx ends first.
-func (c *slotCall) gather(ctx context.Context, limit int) error {
+// nil without a slot if ctx ends first or, if briefly is true, after a brief stay. That begins once all
+// of them have turned out to be held, so that it does not cut off the report of an outage.
+func (c *slotCall) gather(ctx context.Context, limit int, briefly bool) error {
 	untried, err := c.candidates(ctx)
 	if err != nil {
 		return err
@@ -108,7 +111,11 @@ func (c *slotCall) gather(ctx context.Context, limit int) error {
 	// A lease that is parked behind another one of this Locker makes no attempt, and must not hold up the next wave.
 	stalled := time.NewTicker(c.locker.backend().callLimit(c.settings))
 	defer stalled.Stop()
+	var enough <-chan time.Time
 	for asked, queued := 0, 0; ; {
+		if inAllQueues := queued >= asked && len(untried) == 0; inAllQueues && briefly && enough == nil {
+			enough = time.After(briefWait() + stayRoundTrips*c.roundTrip)
+		}
 		if queued >= asked {
 			wave := untried[:min(max(asked, firstWave), len(untried))]
 			untried, asked = untried[len(wave):], asked+len(wave)
@@ -131,6 +138,8 @@ func (c *slotCall) gather(ctx context.Context, limit int) error {
 			}
 			c.slot, c.index = r.lease, r.index
 			return r.err
+		case <-enough:
+			return nil
 		case <-ctx.Done():
 			return nil
 		}

@@ -1,0 +1,127 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// waitLikeEarlierReleases queues for a random slot, and starts over about once a second.
+func waitLikeEarlierReleases(ctx context.Context, l *quorum.Locker, n int) error {
+	_, err := l.Acquire(ctx, "pool#slots", quorum.Shared(), quorum.Label(fmt.Sprint("slots=", n)))
+	if err != nil {
+		return err
+	}
+	for random := soak.NewRandom(); ; {
+		key := fmt.Sprint("pool#", 1+int(random.Below(time.Duration(n))))
+		_, err = l.Acquire(ctx, key, quorum.Wait(time.Second/2+random.Below(time.Second/2)))
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func TestSlotWaiterOfAnEarlierReleaseDoesNotStarve(t *testing.T) {
+	const hold = 4 * time.Second
+	for _, n := range []int{1, 2} {
+		inFleet(t, func(t *testing.T, f *fleet) {
+			ctx, cancel := context.WithTimeout(t.Context(), 60*hold)
+			var others sync.WaitGroup
+			for range n + 3 {
+				slots := f.semaphore(n)
+				others.Go(func() {
+					for slot, err := slots.Acquire(ctx); err == nil; slot, err = slots.Acquire(ctx) {
+						time.Sleep(hold)
+						_ = slot.Release(ctx)
+					}
+				})
+				time.Sleep(hold / time.Duration(n))
+			}
+			earlier, _ := f.process()
+			if err := waitLikeEarlierReleases(ctx, earlier, n); err != nil {
+				t.Errorf("%d slots: %v", n, err)
+			}
+			cancel()
+			others.Wait()
+		})
+	}
+}
+
+func TestSlotWaitersKeepTheirOrderDuringLongHolds(t *testing.T) {
+	for _, n := range []int{1, 2} {
+		inFleet(t, func(t *testing.T, f *fleet) {
+			if busy, overtaken := f.saturate(n, 5, 3*time.Second); busy < 0.99 || overtaken > 1 {
+				t.Errorf("%d slots were %.0f%% busy, and a waiter was overtaken %d times", n, 100*busy, overtaken)
+			}
+		})
+	}
+}
+
+func setLinks(links []*storetest.Spoiled, rules ...storetest.Rule) {
+	for _, link := range links {
+		link.Set(rules...)
+	}
+}
+
+func TestSlotWaiterWatchesAllSlotsAfterAnOutage(t *testing.T) {
+	const n = 48
+	inFleet(t, func(t *testing.T, f *fleet) {
+		held, released := f.occupy(n), time.Now().Add(8*time.Second)
+		l, links := storetest.NewProcess(t, f.servers)
+		forSlot := func(c storetest.Call) bool { return c.Verb == storetest.VerbAcquire && c.Request.Key != "pool#slots" }
+		setLinks(links, storetest.On(forSlot, storetest.Hang()))
+		time.AfterFunc(3*time.Second, func() { setLinks(links) })
+		time.AfterFunc(time.Until(released), func() { _ = held[0].Release(t.Context()) })
+		if _, err := mustSlots(t, l, n).Acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		within(t, "the handover", time.Since(released), 0, time.Second)
+	})
+}
+
+func TestFailOnOutageEndsTheWaitOfEachSlotWaiter(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.fill(2)
+		var waiters sync.WaitGroup
+		outage := time.Now().Add(3 * time.Second)
+		for range 3 {
+			l, crash := f.process()
+			time.AfterFunc(time.Until(outage), crash)
+			waiters.Go(func() {
+				if _, err := mustSlots(t, l, 2).Acquire(t.Context(), quorum.FailOnOutage()); !errors.Is(err, quorum.ErrNoQuorum) {
+					t.Errorf("Acquire = %v, want ErrNoQuorum", err)
+				}
+				within(t, "the report of the outage", time.Since(outage), 0, 3500*time.Millisecond)
+			})
+			time.Sleep(100 * time.Millisecond)
+		}
+		waiters.Wait()
+	})
+}
+
+func TestFailOnOutageEndsTheWaitOfManyGoroutinesTogether(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.fill(2)
+		l, crash := f.process()
+		var waiters sync.WaitGroup
+		for range 30 {
+			waiters.Go(func() {
+				if _, err := mustSlots(t, l, 2).Acquire(t.Context(), quorum.FailOnOutage()); !errors.Is(err, quorum.ErrNoQuorum) {
+					t.Errorf("Acquire = %v, want ErrNoQuorum", err)
+				}
+			})
+		}
+		time.Sleep(2 * time.Second)
+		crash()
+		crashed := time.Now()
+		waiters.Wait()
+		within(t, "the last report of the outage", time.Since(crashed), 0, 8*time.Second)
+	})
+}
