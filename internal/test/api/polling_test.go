@@ -1,0 +1,89 @@
+package api_test
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// voterAndSpare returns a store that has voted for a new lease, and the one that has not.
+func voterAndSpare(lease *quorum.Lease) (voter, spare int) {
+	spare = slices.IndexFunc(lease.Votes(), func(v quorum.Vote) bool { return v.Token == 0 })
+	return (spare + 1) % 3, spare
+}
+
+// One attempt of a distant client occupies the spare store just when the holder requests its vote.
+func TestLeaseSurvivesAFaultAfterAnAttemptOccupiedItsSpareStore(t *testing.T) {
+	for name, fail := range map[string]func(*bed, int){
+		"refuse":  func(b *bed, i int) { b.down(i) },
+		"hang":    func(b *bed, i int) { b.hang(i) },
+		"restart": func(b *bed, i int) { b.memory[i].Restart(false) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				b.useOnce(threeStores)
+				distant := b.view()
+				distant.inject(storetest.Always(storetest.Latency(30*time.Millisecond), storetest.LateReply(30*time.Millisecond)), 0, 1, 2)
+				poller, lease := distant.lockerFor(threeStores), must(t, b.lockerFor(threeStores), "k")
+				voter, _ := voterAndSpare(lease)
+				time.Sleep(150 * time.Millisecond)
+				if _, err := poller.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce)); !errors.Is(err, quorum.ErrHeld) {
+					t.Fatalf("got %v, want ErrHeld", err)
+				}
+				time.Sleep(2 * time.Second)
+				fail(b, voter)
+				for range 3 {
+					_, _ = poller.TryAcquire(t.Context(), "k")
+				}
+				if time.Sleep(20 * time.Second); lease.Err() != nil {
+					t.Error(lease.Err())
+				}
+				b.heal(voter)
+			})
+		})
+	}
+}
+
+// A client that cannot release its attempt leaves a vote behind that stays new for a second.
+func TestEarlyRenewalsForAnOccupiedStoreAreBounded(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.useOnce(threeStores)
+		own, other := b.view(), b.view()
+		lease := must(t, own.lockerFor(threeStores), "k")
+		voter, _ := voterAndSpare(lease)
+		var renewals atomic.Int32
+		own.inject(onVerb(storetest.VerbExtend, storetest.Do(func() { renewals.Add(1) })), voter)
+		other.inject(onVerb(storetest.VerbRelease, refuseConnection), 0, 1, 2)
+		_, _ = other.lockerFor(threeStores).TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
+		if time.Sleep(14 * time.Second); renewals.Load() < 20 || renewals.Load() > 24 {
+			t.Errorf("%d renewals, want 20 early ones besides the regular ones", renewals.Load())
+		}
+		other.heal(0, 1, 2)
+	})
+}
+
+// The spare store's counter is ahead because of a later holder, which the lease cannot tell from failed attempts.
+func TestNewLeaseEndsAfterAForceThatMissedOneOfItsStores(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.useOnce(threeStores)
+		lease := must(t, b.lockerFor(threeStores), "k")
+		voter, spare := voterAndSpare(lease)
+		operator := b.view()
+		operator.down(3 - voter - spare)
+		forced, err := operator.lockerFor(threeStores).Force(t.Context(), "k")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = forced.Release(t.Context())
+		b.down(voter)
+		if time.Sleep(20 * time.Second); lease.Err() == nil {
+			t.Errorf("token %d is still held after Force got token %d", lease.Token(), forced.Token())
+		}
+		b.heal(voter)
+	})
+}
