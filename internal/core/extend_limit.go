@@ -16,12 +16,19 @@ const maxDoublings = 10
 // A call on a dead connection uses its whole timeout and blocks the next one (I1). The timeout
 // therefore leaves half of the lease's remaining time for further rounds. Beyond four times
 // CallLimit, it also leaves time for a release that has to wait for the call (I2).
-func (q *Quorum) extendLimit(now clock.Instant) time.Duration {
+//
+// A margin leaves so little time that the timeout may fall below CallLimit, though not below the time
+// that store i is expected to need.
+func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
 	limit := q.cfg.CallLimit
 	if !q.retrying() {
 		return limit
 	}
-	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), q.until.Sub(now)/2)
+	half := (q.until.Sub(now) - q.roundMargin) / 2
+	if q.roundMargin > 0 && half < limit {
+		return max(half, q.hedgeAfter(i), limit/4)
+	}
+	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), half)
 	return max(limit, min(limit<<q.failedRounds, longest))
 }
 

@@ -120,13 +120,14 @@ type Quorum struct {
 	// the counter in the round's first rejected repair.
 	rejectedCounter int64
 
-	until     clock.Instant // end of validity
-	ttl       time.Duration // last confirmed TTL, or initially the requested one
-	round     round
-	heldVotes Set        // the votes of the lease when it was released
-	goneVotes Set        // stores that reported no vote in response to the first release
-	promotion *promotion // nil unless a promotion is in progress
-	entry     queueEntry // queue parameters for requests
+	until       clock.Instant // end of validity
+	roundMargin time.Duration // of the lease, when its last renewal began; see extendLimit
+	ttl         time.Duration // last confirmed TTL, or initially the requested one
+	round       round
+	heldVotes   Set        // the votes of the lease when it was released
+	goneVotes   Set        // stores that reported no vote in response to the first release
+	promotion   *promotion // nil unless a promotion is in progress
+	entry       queueEntry // queue parameters for requests
 }
 
 // round is one extension of all votes. Rounds of a lease never overlap.
@@ -365,7 +366,7 @@ func (q *Quorum) send(now clock.Instant, i int, verb Verb, kind Kind, attempt ui
 		limit = max(min(limit, q.deadline().Sub(now)), 0)
 		m.giveUpAt = min(m.giveUpAt, now.Add(limit))
 	} else if verb == Extend && m.want != wantRepeat {
-		limit = q.extendLimit(now)
+		limit = q.extendLimit(now, i)
 		if q.round.n == 1 { // a slow acquisition leaves too little time to fail a few rounds first
 			limit = max(limit, min(q.limitAfterSlowGrant(m), q.until.Sub(now)/2))
 		}

@@ -1,0 +1,31 @@
+package api_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// The refusals lengthen the timeout of the next renewal, which then hangs.
+func TestLeaderSurvivesAnOutageThatHangsAtItsEnd(t *testing.T) {
+	for _, hangs := range []time.Duration{200 * time.Millisecond, time.Second, 3 * time.Second} {
+		for start := 4 * time.Second; start < 5200*time.Millisecond; start += 99 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				e := newElection(t)
+				leader := e.stand()
+				time.Sleep(start)
+				leader.inject(storetest.Fail(errDown))
+				time.Sleep(6*time.Second - hangs)
+				leader.inject(storetest.Hang())
+				time.Sleep(hangs)
+				leader.inject(storetest.Latency(time.Millisecond))
+				time.Sleep(10 * time.Second)
+				if _, terms := e.measure(); terms != 1 {
+					t.Errorf("an outage after %v that hung for its last %v led to %d terms", start, hangs, terms)
+				}
+			})
+		}
+	}
+}
