@@ -102,7 +102,8 @@ type Member struct {
 	Responded bool
 	Sets      Sets
 	// Retired reports that the store records the set that [SetChangeConfig.RetiredSet] names as
-	// retired. A change records that when it has opened the new set.
+	// retired. A change records that when it has opened the new set. For a set that may be left
+	// over from the previous change, the record of another old store also counts.
 	Retired bool
 }
 

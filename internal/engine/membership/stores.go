@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
@@ -60,10 +61,38 @@ func (s *Stores) hasRecord(ctx context.Context, server Server, sets core.Sets, b
 	if !matters {
 		return false
 	}
-	ctx, cancel := context.WithDeadline(ctx, begin.Add(s.Request.Limit*9/10)) // in time to report the sets
+	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
 	defer cancel()
 	found, _ := replica.IsRetired(ctx, s.values(server, set, 0), retired)
 	return found
+}
+
+// isLeftover reports whether a store, which lacks the record itself, serves the old set together with
+// one that another old store records as retired. The store may have missed both the end of the previous
+// change and its record. The query started at begin.
+func (s *Stores) isLeftover(ctx context.Context, store int, sets core.Sets, begin time.Time) bool {
+	retired, set, matters := s.Sets.RetiredSet(sets)
+	if !matters || set != s.Sets.From {
+		return false
+	}
+	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
+	defer cancel()
+	hasRecord := func(ctx context.Context, server Server) (bool, error) {
+		// A request for a value would bind an empty store to the set.
+		if a, err := server.ReadSets(ctx, s.Request); err != nil || !a.Sets.Has(set) {
+			return false, err
+		}
+		return replica.IsRetired(ctx, s.values(server, set, 0), retired)
+	}
+	found := func(replies []fanout.Reply[bool]) bool {
+		return slices.ContainsFunc(replies, func(r fanout.Reply[bool]) bool { return r.Err == nil && r.Value })
+	}
+	return found(fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, s.Sets.OldStores.Without(store)), hasRecord, found))
+}
+
+// recordDeadline leaves a query that started at begin the time to report the sets.
+func (s *Stores) recordDeadline(begin time.Time) time.Time {
+	return begin.Add(s.Request.Limit * 9 / 10)
 }
 
 // read queries some of the stores, until all have responded or enough returns true. The others

@@ -32,7 +32,8 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 	}
 	send()
 	if r.Verb == core.ReadSets && reply.Err == nil {
-		reply.Response.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], reply.Response.Sets, begin)
+		sets := reply.Response.Sets
+		reply.Response.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], sets, begin) || t.stores.isLeftover(ctx, store, sets, begin)
 		if t.abandons {
 			return t.addQuarantine(ctx, store, *r, reply)
 		}
