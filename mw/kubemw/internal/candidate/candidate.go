@@ -51,10 +51,11 @@ func (c *Candidate) Leader(ctx context.Context) (*Leader, error) {
 	return &Leader{Identity: identity}, nil
 }
 
-// Acquire takes the lock if it is free. Only Extend renews the lease.
+// Acquire takes the lock if it is free. Only Extend renews the lease. It has no margin, because only
+// the elector's timers stop the work.
 func (c *Candidate) Acquire(ctx context.Context, ttl time.Duration) error {
 	began := time.Now()
-	lease, err := c.Locks.TryAcquire(ctx, c.Key, quorum.TTL(ttl), quorum.NoRenew(), quorum.Label(c.Identity))
+	lease, err := c.Locks.TryAcquire(ctx, c.Key, quorum.TTL(ttl), quorum.NoRenew(), quorum.Margin(0), quorum.Label(c.Identity))
 	if err != nil {
 		return c.explain(err)
 	}

@@ -66,6 +66,23 @@ func TestLeaderExtendsAndReleases(t *testing.T) {
 	})
 }
 
+// The elector steps down on its own timers, so a margin would only shorten the outage that it survives.
+func TestLockersMarginDoesNotShortenTheLease(t *testing.T) {
+	withLeader(t, func(t *testing.T, _, b *Candidate) {
+		if err := b.Locks.Configure(quorum.Margin(ttl / 3)); err != nil {
+			t.Fatal(err)
+		}
+		b.Key = "another operator"
+		if err := b.Acquire(t.Context(), ttl); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(ttl * 3 / 4)
+		if err := b.Extend(t.Context(), ttl); err != nil {
+			t.Fatalf("Extend before the elector's deadline = %v", err)
+		}
+	})
+}
+
 func TestLeaderFailsUntilAnExpiredLeaderStepsDown(t *testing.T) {
 	withLeader(t, func(t *testing.T, a, b *Candidate) {
 		time.Sleep(2 * ttl)
