@@ -2,7 +2,10 @@ package quorum
 
 import (
 	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
@@ -26,16 +29,20 @@ func (b *backend) blockedByLeftovers(rejection *OpError) bool {
 			contended = contended.With(i)
 		}
 	}
-	for _, lease := range append(b.locker.leases.All(), b.locker.unreleased.of(rejection.Key)...) {
+	var all []leftover
+	for _, lease := range b.locker.leases.All() {
 		if lease.Key() != rejection.Key || lease.backend() != b {
 			continue
 		}
 		if lease.Remaining() > 0 {
 			return false
 		}
-		stores, label := lease.leftovers(), b.locker.label(lease.settings.label)
+		all = append(all, leftover{backend: b, label: lease.settings.label, stores: lease.leftovers()})
+	}
+	for _, left := range append(all, b.locker.unreleased.of(rejection.Key, b.locker.defaults.clock.Now())...) {
+		label := b.locker.label(left.label)
 		for i, v := range rejection.Votes {
-			if stores.Has(i) && !namesOtherHolder(v, label) {
+			if left.backend == b && left.stores.Has(i) && !namesOtherHolder(v, label) {
 				own = own.With(i)
 			}
 		}
@@ -54,6 +61,11 @@ func namesOtherHolder(v Vote, label string) bool {
 func (l *Lease) leftovers() core.Set {
 	l.d.Lock()
 	defer l.d.Unlock()
+	return l.leftoverStores()
+}
+
+// leftoverStores is leftovers for a caller that holds the driver's lock.
+func (l *Lease) leftoverStores() core.Set {
 	releaseFailed := l.release != nil && l.release.completed() && errors.Is(l.release.err, ErrNoQuorum)
 	if l.machine.Stage() != core.StageFailed && !releaseFailed {
 		return 0
@@ -70,42 +82,103 @@ func (l *Lease) unacknowledged() core.Set {
 	return core.Full(len(l.backend().set.members)) &^ l.machine.Quorum().ReleaseState().Responded
 }
 
-// unreleasedLeases remembers leases whose release or rollback was given up after ReleaseLimit, until
-// their votes have expired. Its zero value is ready for use, also under the lock of a driver.
-type unreleasedLeases struct {
+// rememberLeftovers records the votes that the lease has given up on, or forgets them if a repeated
+// release has succeeded. The caller holds the driver's lock.
+func (l *Lease) rememberLeftovers() {
+	if stores := l.leftoverStores() & l.abandoned; stores != 0 {
+		now := l.d.Now()
+		until := now.Add(2 * l.settings.ttl) // Consul can take twice the TTL
+		l.locker.unreleased.add(l.Key(), leftover{l.backend(), l.settings.label, stores, until}, now)
+	} else if l.release != nil && l.release.again {
+		l.locker.unreleased.forget(l.Key())
+	}
+}
+
+// leftover describes the votes on a key that the Locker has stopped trying to remove. It does not refer
+// to their leases, which would retain the callers' contexts.
+type leftover struct {
+	backend *backend
+	label   string
+	stores  core.Set
+	until   clock.Instant // when they have expired
+}
+
+// unreleasedVotes remembers leftovers until they expire. Its size is proportional to the number of keys
+// and labels that an outage has affected within two TTLs. Its zero value is ready for use, also under
+// the lock of a driver.
+type unreleasedVotes struct {
+	inUse atomic.Bool // byKey is not empty; it keeps healthy acquisitions from taking mu
+
 	mu      sync.Mutex
-	entries []unreleasedLease // oldest first
+	byKey   map[string][]leftover
+	sweepAt clock.Instant
 }
 
-type unreleasedLease struct {
-	lease *Lease
-	until clock.Instant
-}
+// sweepInterval is the minimum time between two searches for expired leftovers.
+const sweepInterval = 5 * time.Second
 
-func (u *unreleasedLeases) add(l *Lease) {
+func (u *unreleasedVotes) add(key string, added leftover, now clock.Instant) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.dropExpired()
-	u.entries = append(u.entries, unreleasedLease{l, l.d.Now().Add(2 * l.settings.ttl)}) // Consul can take twice the TTL
-}
-
-func (u *unreleasedLeases) of(key string) (leases []*Lease) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.dropExpired()
-	for _, e := range u.entries {
-		if e.lease.Key() == key && !e.expired() {
-			leases = append(leases, e.lease)
+	u.sweep(now)
+	if u.byKey == nil {
+		u.byKey, u.sweepAt = map[string][]leftover{}, now.Add(sweepInterval)
+		u.inUse.Store(true)
+	}
+	all := u.byKey[key]
+	for i, e := range all {
+		if e.backend == added.backend && e.label == added.label && e.stores == added.stores {
+			all[i].until = max(e.until, added.until)
+			return
 		}
 	}
-	return leases
+	u.byKey[key] = append(all, added)
 }
 
-func (e unreleasedLease) expired() bool { return e.lease.d.Now() >= e.until }
-
-func (u *unreleasedLeases) dropExpired() {
-	for len(u.entries) > 0 && u.entries[0].expired() {
-		u.entries[0] = unreleasedLease{}
-		u.entries = u.entries[1:]
+// of returns the leftovers of key that may not have expired.
+func (u *unreleasedVotes) of(key string, now clock.Instant) []leftover {
+	if !u.inUse.Load() {
+		return nil
 	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.sweep(now)
+	return withoutExpired(slices.Clone(u.byKey[key]), now)
+}
+
+// forget is called when the leftovers of key are known not to block it anymore.
+func (u *unreleasedVotes) forget(key string) {
+	if !u.inUse.Load() {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.byKey, key)
+	u.freeIfEmpty()
+}
+
+func (u *unreleasedVotes) sweep(now clock.Instant) {
+	if now < u.sweepAt {
+		return
+	}
+	u.sweepAt = now.Add(sweepInterval)
+	for key, all := range u.byKey {
+		if live := withoutExpired(all, now); len(live) > 0 {
+			u.byKey[key] = live
+		} else {
+			delete(u.byKey, key)
+		}
+	}
+	u.freeIfEmpty()
+}
+
+func (u *unreleasedVotes) freeIfEmpty() {
+	if len(u.byKey) == 0 {
+		u.byKey = nil
+		u.inUse.Store(false)
+	}
+}
+
+func withoutExpired(all []leftover, now clock.Instant) []leftover {
+	return slices.DeleteFunc(all, func(e leftover) bool { return now >= e.until })
 }

@@ -47,6 +47,7 @@ func (l *Lease) applyNotices(now clock.Instant, notices []core.Notice) func() {
 	}
 	if done {
 		l.emitLeftovers()
+		l.rememberLeftovers()
 	}
 	return l.effects(done, successor)
 }
@@ -331,9 +332,6 @@ func (l *Lease) emitLeftovers() {
 		if left.Has(i) && !l.abandoned.Has(i) {
 			l.emit(Event{Kind: EventReleaseFail, Store: m.Name(), Err: l.d.Last(i).ReleaseErr})
 		}
-	}
-	if l.abandoned == 0 && left != 0 {
-		l.locker.unreleased.add(l)
 	}
 	l.abandoned = left
 }

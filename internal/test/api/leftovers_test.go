@@ -1,10 +1,13 @@
 package api_test
 
 import (
+	"context"
 	"errors"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/storetest"
@@ -70,6 +73,72 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 					t.Errorf("%d failure events, want 1", n)
 				}
 				setAll()
+			})
+		})
+	}
+}
+
+// leaveVotes acquires the key "k" on every store, and releases it while the stores in down fail.
+func leaveVotes(ctx context.Context, t *testing.T, locks *quorum.Locker, down []*storetest.Spoiled) {
+	t.Helper()
+	lease, err := locks.TryAcquire(ctx, "k", quorum.AskOrder(quorum.AllAtOnce))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+	for _, link := range down {
+		link.Set(storetest.Always(storetest.Fail(nil)))
+	}
+	_ = lease.Release(ctx)      // it fails if most stores are down
+	time.Sleep(8 * time.Second) // the Locker gives up
+	for _, link := range down {
+		link.Set()
+	}
+}
+
+func TestLeftoverVotesDoNotRetainTheCallersContext(t *testing.T) {
+	type requestKey struct{}
+	for name, down := range map[string]int{"one store": 1, "every store": 3} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, network := storetest.NewProcess(t, storetest.Servers(3), quorum.Observe(func(quorum.Event) {}))
+				request := new([1024]byte)
+				retained := weak.Make(request)
+				leaveVotes(context.WithValue(t.Context(), requestKey{}, request), t, locks, network[:down])
+				synctest.Wait()
+				runtime.GC()
+				if retained.Value() != nil {
+					t.Error("the Locker still refers to the context of a lease that has ended")
+				}
+			})
+		})
+	}
+}
+
+// The Lockers of one process have the same label, so the label cannot tell the holder from a leftover vote.
+func TestContentionAfterAnOutageIsNotAnOutage(t *testing.T) {
+	for name, down := range map[string]int{"one store": 1, "every store": 3} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				servers, quiet := storetest.Servers(3), quorum.Observe(func(quorum.Event) {})
+				locks, network := storetest.NewProcess(t, servers, quiet)
+				other, _ := storetest.NewProcess(t, servers, quiet, quorum.AskOrder(quorum.AllAtOnce))
+				leaveVotes(t.Context(), t, locks, network[:down])
+				time.Sleep(8 * time.Second) // the votes expire
+				if down == len(network) {
+					if err := locks.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { return nil }); err != nil {
+						t.Fatal(err)
+					}
+					synctest.Wait()
+				}
+				if _, err := other.TryAcquire(t.Context(), "k"); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				network[2].Set(storetest.Always(storetest.Latency(100 * time.Millisecond)))
+				if _, err := locks.TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
+					t.Errorf("error = %v, want ErrHeld", err)
+				}
 			})
 		})
 	}
