@@ -25,8 +25,8 @@ func OnNewLeader(fn func(label string)) Option {
 // second. When its fn returns, the preferred candidate takes over and the former leader campaigns again.
 //
 // The preferred candidate announces itself by holding the lock KEY#preferred. If it does not take over,
-// another candidate leads after a few seconds, and makes it wait for a minute. If it crashes soon after
-// taking over, the next leader makes every preferred candidate wait that long, for ten minutes.
+// another candidate leads after a few seconds. In that case, or if it crashes soon after taking over,
+// every preferred candidate has to wait for a minute during the next ten minutes.
 func Preferred(yes bool) Option {
 	return Option{"Preferred", true, func(s *settings) {
 		s.preference = election.Yields

@@ -117,7 +117,7 @@ func (c *Candidate[L]) awaitTerm(ctx context.Context) (none L, _ error) {
 		}
 		announcement := c.Owner(ctx, c.Key+PreferredSuffix)
 		c.handover.judge(announcement, c.FollowsCrash(lease))
-		if announcement == "" || c.handover.doubts(announcement) {
+		if announcement == "" || c.handover.doubts() {
 			return lease, nil
 		}
 		c.Decline(ctx, lease)

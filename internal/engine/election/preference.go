@@ -20,7 +20,7 @@ const (
 	headStart    = 2 * time.Second  // how long a candidate that has stepped down stays out of the election
 	absentWithin = 10 * time.Second // if it wins again this soon, the announced candidate has not taken over
 	crashWithin  = 2 * time.Minute  // if it succeeds a crashed leader this soon, that may be a crash loop
-	crashMemory  = 10 * time.Minute // how long it then doubts every announcement
+	crashMemory  = 10 * time.Minute // how long it doubts every announcement in either case
 )
 
 // preemption is the cause of a term that ended for a preferred candidate.
@@ -32,7 +32,6 @@ func (*preemption) Error() string { return "quorum: preempted by a preferred can
 type handover struct {
 	to         string    // the announcement
 	at         time.Time // zero once the outcome is known
-	absent     string    // an announcement whose candidate did not take over
 	doubtUntil time.Time
 }
 
@@ -43,19 +42,18 @@ func (h *handover) judge(announcement string, followsCrash bool) {
 	if h.at.IsZero() {
 		return
 	}
-	switch since := time.Since(h.at); {
-	case announcement == h.to && since < absentWithin:
-		h.absent = announcement
-	case followsCrash && since < crashWithin:
+	since := time.Since(h.at)
+	absent := announcement == h.to && since < absentWithin
+	crashed := followsCrash && since < crashWithin
+	if absent || crashed {
 		h.doubtUntil = time.Now().Add(crashMemory)
 	}
 	h.at = time.Time{}
 }
 
-// doubts reports whether an announcement must last for longProbation.
-func (h *handover) doubts(announcement string) bool {
-	return announcement == h.absent || time.Now().Before(h.doubtUntil)
-}
+// doubts reports whether announcements must last for longProbation. That applies to all of them, because
+// each restart of a candidate makes a new one.
+func (h *handover) doubts() bool { return time.Now().Before(h.doubtUntil) }
 
 // announce holds KEY#preferred from the end of the probation until ctx is done. A candidate that
 // receives no responses could not lead, although its requests may take the lock, so it reads first.
@@ -76,7 +74,7 @@ func (c *Candidate[L]) awaitPreemption(term context.Context, h handover, end con
 		stop()
 		switch {
 		case announcement == "":
-		case h.doubts(announcement):
+		case h.doubts():
 			stop = time.AfterFunc(longProbation, func() { end(&preemption{announcement}) }).Stop
 		default:
 			end(&preemption{announcement})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -126,6 +127,24 @@ func TestCrashLoopOfAPreferredCandidateLeavesALeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each restart announces itself anew, and most of them crash before they can take over.
+func TestCrashesDuringHandoversLeaveALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newElection(t)
+		e.stand(quorum.Preferred(false))
+		for _, life := range append(slices.Repeat([]time.Duration{4300 * time.Millisecond}, 15), 12*time.Second) {
+			time.Sleep(5300 * time.Millisecond)
+			c := e.stand(quorum.Preferred(true))
+			time.Sleep(life)
+			c.crash()
+		}
+		time.Sleep(18 * time.Second)
+		if idle, terms := e.measure(); idle > 25*time.Second || terms > 3 {
+			t.Errorf("no leader for %v in %d terms, want at most 25s in 3", idle, terms)
+		}
+	})
 }
 
 func TestPreferredCandidateWithoutResponsesDoesNotDeposeTheLeader(t *testing.T) {
