@@ -89,6 +89,9 @@ func (r *reporter) reportedRenewal(now time.Time) bool {
 // reportUnreleased reports that a store still has the lock. It prints one line even if both an
 // event and Close report the failure.
 func (r *reporter) reportUnreleased(key, store string, err error) {
+	if err == nil { // the release was still waiting for an earlier call
+		err = errors.New("no response")
+	}
 	if _, seen := r.printed.LoadOrStore([2]string{key, store}, true); !seen {
 		message(r.stderr, "cannot release %q in store %s, where it will expire after its TTL: %v", key, store, err)
 	}

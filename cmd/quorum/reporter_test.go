@@ -46,6 +46,7 @@ func TestFailedReleaseIsReportedOnce(t *testing.T) {
 	n := newReporter(&out)
 	down := errors.New("down")
 	n.observe(quorum.Event{Kind: quorum.EventReleaseFail, Key: "job", Store: "a", Err: down})
+	n.observe(quorum.Event{Kind: quorum.EventReleaseFail, Key: "job", Store: "hung"})
 	n.reportClose(nil)
 	n.reportClose(errors.Join(context.DeadlineExceeded, &quorum.OpError{Op: "close", Key: "job", Need: 2, Votes: []quorum.Vote{
 		{Store: "a", Outcome: quorum.OutcomeUnknown, Err: down},
@@ -54,6 +55,7 @@ func TestFailedReleaseIsReportedOnce(t *testing.T) {
 	}}))
 	n.reportClose(errors.Join(down))
 	want := `quorum: cannot release "job" in store a, where it will expire after its TTL: down
+quorum: cannot release "job" in store hung, where it will expire after its TTL: no response
 quorum: cannot release "job" in store c, where it will expire after its TTL: down
 quorum: down
 `
