@@ -166,6 +166,7 @@ func (n *renewer) serve(ctx context.Context, requests *requestListener, signals 
 			return
 		case <-signals:
 			n.stopRenewing() // the steps may still be running, as during a shutdown
+			requests.keepsFile = true
 			return
 		case request := <-requests.incoming:
 			if !request.Release {
@@ -206,10 +207,16 @@ func (n *renewer) verify(ctx context.Context) (result error) {
 	return result
 }
 
+// verifyWait bounds the check before a release, so that the reply arrives while quorum release waits
+// for it. Otherwise that would use the stores, and could take this release for an earlier one.
+const verifyWait = 2 * time.Second
+
 // release releases every lease. It verifies them first, because a release alone does not detect every loss.
 func (n *renewer) release(ctx context.Context) error {
+	verifying, cancel := context.WithTimeout(ctx, scaled(verifyWait, n.session.callLimit))
+	defer cancel()
 	var result error
-	if err := n.verify(ctx); exit.Code(err) == exit.Lost {
+	if err := n.verify(verifying); exit.Code(err) == exit.Lost {
 		result = err
 	}
 	for _, lease := range n.leases {

@@ -50,6 +50,8 @@ func removeSocket(path string) {
 type requestListener struct {
 	incoming chan handleRequest
 	close    func() // may be called repeatedly
+	// keepsFile makes close leave the socket's file, from which clients infer that the renewer has died.
+	keepsFile bool
 }
 
 // listenForRequests returns a listener that receives nothing if the socket cannot be created.
@@ -59,16 +61,19 @@ func listenForRequests(h handle) *requestListener {
 	if os.Mkdir(filepath.Dir(path), 0o700) != nil {
 		return l
 	}
-	socket, err := net.Listen("unix", path)
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		removeSocket(path)
 		return l
 	}
+	socket.SetUnlinkOnClose(false)
 	closed := make(chan struct{})
 	l.close = sync.OnceFunc(func() {
 		close(closed)
 		_ = socket.Close()
-		removeSocket(path)
+		if !l.keepsFile {
+			removeSocket(path)
+		}
 	})
 	go l.accept(socket, closed) // ends at most requestLimit after close
 	return l

@@ -116,6 +116,7 @@ func TestTerminatedRenewerLeavesTheLockToTheSteps(t *testing.T) {
 	}
 	awaitExit(t, renewer)
 	run(t, set, "status", "key").expect(exit.Held)
+	run(t, set, "held", handle).expect(exit.Lost).mentions("has died") // no further step may start
 	run(t, set, "release", handle).expect(0)
 	run(t, set, "status", "key").expect(0)
 }
@@ -176,6 +177,18 @@ func TestOutageIsNotReportedAsALostLock(t *testing.T) {
 	nodes[1].Stop()
 	runElsewhere(t, set, "held", defaultLimit, handle).expect(exit.Outage)
 	runElsewhere(t, set, "release", defaultLimit, handle).expect(exit.Outage)
+}
+
+func TestRenewerAnswersAReleaseWhileTheStoresHang(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3)
+	handle := acquire(t, set, "--ttl", "1m", "--call-limit=1s", "key")
+	for _, node := range nodes[:2] {
+		node.Stall()
+		defer node.Resume()
+	}
+	run(t, set, "held", defaultLimit, handle).expect(exit.Outage) // later renewals have a longer timeout
+	run(t, set, "release", defaultLimit, handle).expect(exit.Outage).mentions(`cannot release "key"`)
 }
 
 func TestAbandonedAcquireLeavesNoProcess(t *testing.T) {

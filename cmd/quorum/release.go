@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -53,7 +54,8 @@ func withHandle(run func(ctx context.Context, stores *storeFlags, h handle, stdo
 }
 
 func releaseHandle(ctx context.Context, stores *storeFlags, h handle, _, stderr io.Writer) error {
-	err := askRenewer(h, handleRequest{Release: true}, scaled(closeLimit, stores.callLimit))
+	limit := closeLimit + time.Duration(len(h.leases)-1)*releaseWait // the renewer releases one lease at a time
+	err := askRenewer(h, handleRequest{Release: true}, scaled(limit, stores.callLimit))
 	if !errors.Is(err, errNoReply) {
 		return err
 	}
