@@ -1,6 +1,7 @@
 package mysqlstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -18,7 +19,12 @@ const trustWindow = 10 * time.Second
 type lastUses struct {
 	mu sync.Mutex
 	at map[any]time.Time // by the wall clock, because the monotonic clock stops during system sleep
+
+	latest, previous time.Duration // measurements of a round trip, or 0
 }
+
+// handshakeRoundTrips is the least that a new connection takes.
+const handshakeRoundTrips = 3
 
 // keyOf returns the map key of a connection. Those of a driver wrapper that cannot be compared share one.
 func keyOf(raw any) any {
@@ -48,14 +54,32 @@ func (u *lastUses) trusts(raw any) bool {
 	return !untrusted(raw, u.at[keyOf(raw)])
 }
 
-// connect returns a connection that is new, has responded recently or has passed a test. After a failed
+func (u *lastUses) noteRoundTrip(d time.Duration) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.latest, u.previous = d, cmp.Or(u.latest, d)
+}
+
+// roundTrip returns the shorter of the last two measurements, because either may include other delays.
+func (u *lastUses) roundTrip() time.Duration {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return min(u.latest, u.previous)
+}
+
+// connect returns a connection that is new, has responded recently or has not failed a test. After a failed
 // test it closes the other untrusted ones that it gets, because there is no time to test each.
 func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 	failed := false
 	for idle := s.db.Stats().Idle; ; idle = min(idle-1, s.db.Stats().Idle) {
+		began := time.Now()
 		conn, err := s.db.Conn(ctx)
-		if err != nil || idle == 0 { // the connection is new, or another request has just returned it
-			return conn, err
+		if err != nil {
+			return nil, err
+		}
+		if idle == 0 { // the connection is new, or another request has just returned it
+			s.uses.noteRoundTrip(time.Since(began) / handshakeRoundTrips)
+			return conn, nil
 		}
 		err = conn.Raw(func(raw any) error {
 			if s.uses.trusts(raw) {
@@ -74,7 +98,8 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 }
 
 // ping returns [driver.ErrBadConn] unless the server responds within a third of the caller's time,
-// which leaves the rest for a new connection.
+// which leaves the rest for a new connection. It sends nothing if the server is too distant for that,
+// because the test would then only take the request's time, or close a connection that works.
 func (s *session) ping(ctx context.Context, raw any) error {
 	pinger, ok := raw.(driver.Pinger)
 	if !ok || s.caller.Err() != nil { // an abandoned request sends nothing
@@ -83,6 +108,9 @@ func (s *session) ping(ctx context.Context, raw any) error {
 	limit := drainLimit
 	if deadline, ok := s.caller.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/3)
+	}
+	if restOfCall := 2 * limit; (handshakeRoundTrips+1)*s.uses.roundTrip() > restOfCall {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

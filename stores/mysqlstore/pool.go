@@ -145,11 +145,13 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 		if s.conn == nil {
 			return unsupported("the *sql.DB must use github.com/go-sql-driver/mysql")
 		}
+		began := time.Now()
 		r, err = f(ctx, s)
 		switch n := number(err); {
 		case err == nil:
 			s.responses.Add(1)
 			s.uses.note(raw)
+			s.uses.noteRoundTrip(time.Since(began))
 			return nil
 		case n == errLockWait:
 			s.blocked.Store(new(time.Now()))
