@@ -3,7 +3,6 @@ package pgstore
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"net"
 	"net/netip"
@@ -179,22 +178,8 @@ func parseConfig(dsn url.URL) (*pgxpool.Config, error) {
 	if len(hostsOf(c)) > 1 && !query.Has("target_session_attrs") {
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
-	keepCertificate(c, query.Get("sslcert"), query.Get("sslkey"))
+	keepCertificate(c, query)
 	return config, applyLibpq(c)
-}
-
-// keepCertificate stores the client certificate in c. Otherwise pgx reads its files during each
-// handshake, and the configuration that [reload] falls back to would fail whenever they are invalid.
-func keepCertificate(c *pgconn.Config, certFile, keyFile string) {
-	certificate, err := tls.LoadX509KeyPair(certFile, keyFile)
-	if err != nil { // the DSN names no files, or only pgx can decrypt the key
-		return
-	}
-	for _, attempt := range slices.Concat(hostsOf(c)...) {
-		if !plaintext(attempt) {
-			attempt.TLSConfig.Certificates = []tls.Certificate{certificate}
-		}
-	}
 }
 
 // libpqOnly lists parameters of libpq that pgx does not implement, with the values for
