@@ -36,7 +36,7 @@ func (s *Store) noteLatency(d time.Duration) {
 func (b *batch) guess() *snapshot {
 	v := b.latest.Load()
 	voting := v != nil && v.intact() && v.record.state.Standing == model.Voting
-	if b.key == "" || !voting {
+	if b.key == "" || !voting || b.outrun() {
 		return nil
 	}
 	age, latency := b.config.Clock.Now().Sub(v.received), time.Duration(b.latency.Load())

@@ -38,6 +38,17 @@ func (b *batch) onlyWaits(snap *snapshot, l *lock) bool {
 
 func isWaiter(j *job) bool { return j.call.request.Wait != quorum.WaitNone }
 
+// outrun reports whether the batch has only waiters, and this client's last writes for waiters were lost. A guess
+// would then probably be wrong, and its write would take the server's time from the holder.
+func (b *batch) outrun() bool {
+	other := func(j *job) bool { return j.call.verb != request.Acquire || !isWaiter(j) }
+	if slices.ContainsFunc(b.jobs, other) {
+		return false
+	}
+	y := b.yieldOf(b.key)
+	return y.lost > 1 && !y.forgotten()
+}
+
 // dismissWaiters makes the batch's waiters yield. Its other calls continue without them.
 func (b *batch) dismissWaiters(stored *lock) {
 	until := b.yieldOf(b.key).until
