@@ -25,8 +25,9 @@ import (
 )
 
 // maxIdle is how long a connection may be idle and still be used. Gateways drop idle connections
-// silently, and a write that gets no response cannot be repeated.
-var maxIdle = 10 * time.Second
+// silently, and a write that gets no response cannot be repeated. A shorter limit would cost a job
+// that runs every minute a handshake each time.
+var maxIdle = 90 * time.Second
 
 // Opener returns the [quorum.Opener] for DSNs such as
 //

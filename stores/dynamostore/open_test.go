@@ -156,7 +156,7 @@ func testConnectionLifetime(t *testing.T, server *testserver.DynaliteServer) {
 		t.Errorf("got %d open connections and the errors %q, want only the former", open.Load(), errs)
 	}
 	must(t, set.Close())
-	acceptance.Poll(t, time.Minute, "the connections to close", func() bool { return open.Load() == 0 }) // idle ones last 10 s
+	acceptance.Poll(t, time.Minute, "the connections to close", func() bool { return open.Load() == 0 }) // idle ones last 90 s
 }
 
 func testDroppedConnections(t *testing.T, server *testserver.DynaliteServer) {

@@ -18,7 +18,8 @@ var outageLimit = 20 * time.Second
 
 // maxIdle is how long a connection may be idle and still be used, unless the DSN sets maxIdleTimeMS or minPoolSize.
 // Gateways drop idle connections, the MongoDB driver never tests one, and a write cannot be repeated.
-var maxIdle = 10 * time.Second
+// A shorter limit would cost a job that runs every minute a handshake and a login each time.
+var maxIdle = 3 * time.Minute
 
 // connector owns the client of a DSN. It creates the client in the background on first use, because
 // that resolves an SRV name, which can fail and cannot be canceled.
