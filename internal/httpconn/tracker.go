@@ -68,24 +68,10 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 	})
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(info httptrace.GotConnInfo) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			r.conn, r.sent = info.Conn, time.Now()
-			c.expire(r.sent) // a retry may get here before the function above has run
-			if c.pending == nil {
-				c.pending = map[*request]bool{}
-			}
-			if r.deadline.After(r.sent) && ctx.Err() == nil {
-				c.pending[r] = true
-			}
-			switch {
-			case r.conn == c.shared.conn:
-			case isHTTP2(r.conn):
-				c.shared = sharedConn{conn: r.conn}
-			case info.WasIdle && (info.IdleTime > MaxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)):
-				// Closing a stale connection here also catches those that no traced request has
-				// used. Nothing has been written yet, so net/http normally retries on another one.
-				closeNow(r.conn)
+			// Closing a stale connection here also catches those that no traced request has
+			// used. Nothing has been written yet, so net/http retries on another one.
+			if stale := c.assign(ctx, r, info); stale {
+				retire(info.Conn)
 			}
 		},
 		GotFirstResponseByte: func() {
@@ -97,6 +83,28 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 			delete(c.pending, r)
 		},
 	})
+}
+
+// assign records the connection of a request, and reports whether it is an HTTP/1 connection that must not be used.
+func (c *Tracker) assign(ctx context.Context, r *request, info httptrace.GotConnInfo) (stale bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.conn, r.sent = info.Conn, time.Now()
+	c.expire(r.sent) // a retry may get here before the end of an earlier context has been handled
+	if c.pending == nil {
+		c.pending = map[*request]bool{}
+	}
+	if r.deadline.After(r.sent) && ctx.Err() == nil {
+		c.pending[r] = true
+	}
+	switch {
+	case r.conn == c.shared.conn:
+	case isHTTP2(r.conn):
+		c.shared = sharedConn{conn: r.conn}
+	case info.WasIdle:
+		return info.IdleTime > MaxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)
+	}
+	return false
 }
 
 // expire handles the requests that have timed out. c.mu must be held.
@@ -133,6 +141,19 @@ func (c *Tracker) Reconnect() {
 	if c.shared.conn != nil {
 		c.shared.responses--
 		c.failShared(c.staleBefore)
+	}
+}
+
+// retire closes an idle HTTP/1 connection that a request is about to use. If net/http noticed that only
+// while writing a large body, it would not retry. retire therefore makes the transport's pending read fail,
+// and waits for up to about 30 ms until the transport has closed the connection itself.
+func retire(conn net.Conn) {
+	defer closeNow(conn)
+	for pause := time.Microsecond; pause < 20*time.Millisecond; pause *= 2 {
+		if err := conn.SetDeadline(time.Unix(1, 0)); err != nil { // it is closed
+			return
+		}
+		time.Sleep(pause)
 	}
 }
 
