@@ -1,9 +1,13 @@
 package consulstore_test
 
 import (
+	"net/http"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
@@ -55,6 +59,29 @@ func TestShortQueueIsHandedOverInThreeRequests(t *testing.T) {
 		l.acquire(l.waiter(previous))
 	}
 	l.drain()
+}
+
+func TestReleaseDoesNotDependOnTheReadOfAHandover(t *testing.T) {
+	t.Parallel()
+	p := newPredicting(t, testserver.Consul(t))
+	holder, waiter := longRequest("k"), acceptance.Queued(longRequest("k"), 1)
+	mustAcquire(t, p.other, holder)
+	_, err := p.Acquire(t.Context(), waiter)
+	wantOutcome(t, err, quorum.OutcomeContended)
+	mustRelease(t, p.other, holder)
+	mustAcquire(t, p, waiter)
+	p.intercept = func(r *http.Request) (*http.Response, error) {
+		if !r.URL.Query().Has("consistent") {
+			return nil, nil
+		}
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	waiter.Wait, waiter.Limit = quorum.WaitNone, 4*time.Second
+	mustRelease(t, p, waiter)
+	if votes := p.votes(t, "k"); len(votes) > 0 {
+		t.Errorf("the release left the votes %q", votes)
+	}
 }
 
 // TestOutdatedHandoverMatchesTheModel changes the lock after the successor has read its wake key.

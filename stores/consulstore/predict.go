@@ -34,7 +34,8 @@ type predictor struct {
 
 	mu       sync.Mutex
 	released map[string]releasedKey
-	header   header // of the latest release in released
+	header   header          // of the latest release in released
+	shared   map[string]bool // keys that another client had changed when they were last read
 }
 
 // releasedKey is the state in which a release left a key.
@@ -78,15 +79,34 @@ func (p *predictor) take(key string) (last releasedKey, latest header, ok bool) 
 	return last, p.header, ok
 }
 
-// score compares a prediction with the state that was read.
-func (p *predictor) score(predicted *prediction, actual *snapshot) {
+// isShared reports whether the latest prediction of a key was wrong.
+func (p *predictor) isShared(key string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.shared[key]
+}
+
+// score compares a prediction with the state that was read. A key that is known to be shared does not
+// end the streak, because no call relies on its prediction.
+func (p *predictor) score(key string, predicted *prediction, actual *snapshot) {
 	sameLock := predicted.countIndex == actual.countIndex && predicted.queueIndex == actual.queueIndex
 	sameWitness := predicted.proof == nil || predicted.proof.witness.Index == actual.witness // another client may share it
-	if sameLock && sameWitness {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case sameLock && sameWitness:
 		p.streak.Add(1)
-	} else {
+	case !p.shared[key]:
 		p.streak.Store(0)
 	}
+	if sameLock {
+		delete(p.shared, key)
+		return
+	}
+	if p.shared == nil || len(p.shared) >= maxPredictions {
+		p.shared = map[string]bool{}
+	}
+	p.shared[key] = true
 }
 
 // predict returns the expected state of the key, or nil.
@@ -125,13 +145,15 @@ func (c *call) hasStableWitness(known checkpoint) bool {
 }
 
 // adoptPrediction reports whether the call skips its read. If so, it reserves a spare session for the vote.
-func (c *call) adoptPrediction() bool {
+func (c *call) adoptPrediction(key string) bool {
 	p, streak := c.predicted, c.predictor.streak.Load()
 	switch {
 	case p == nil:
 		return false
 	case p.hasAnchor(p.queue):
 		return true
+	case c.predictor.isShared(key):
+		return false
 	case p.proof == nil && streak > 0:
 		c.reserveSpare()
 		return true

@@ -16,6 +16,10 @@ func TestPredictionsAreBounded(t *testing.T) {
 	const keys = 3 * maxPredictions
 	for i := range keys {
 		p.record(strconv.Itoa(i), releasedKey{snap: &snapshot{}})
+		p.score(strconv.Itoa(i), &prediction{}, &snapshot{countIndex: 1})
+	}
+	if n := len(p.shared); n == 0 || n > maxPredictions {
+		t.Errorf("%d keys are marked as shared, want 1 to %d", n, maxPredictions)
 	}
 	if _, ok := p.released[strconv.Itoa(keys-1)]; !ok || len(p.released) != maxPredictions {
 		t.Errorf("%d keys are remembered (the latest: %t), want %d including the latest", len(p.released), ok, maxPredictions)

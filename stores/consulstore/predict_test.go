@@ -133,6 +133,18 @@ func TestPredictedAcquisition(t *testing.T) {
 				p.wantCycle(t, key, []int64{4, 3, 3, 3}[i])
 			}
 		},
+		"a key that changes hands does not affect the others": func(t *testing.T, p *predicting) {
+			cycle(t, p.other, "a")
+			p.wantCycle(t, "a", 4)
+			for range consulstore.MinStreak {
+				p.wantCycle(t, "b", 3)
+				cycle(t, p.other, "a")
+				p.wantCycle(t, "a", 3)
+			}
+			p.wantCycle(t, "b", 2)
+			p.wantCycle(t, "a", 3)
+			p.wantCycle(t, "a", 2)
+		},
 		"a shared witness fails one write": func(t *testing.T, p *predicting) {
 			p.other.SetWitnessSlot(0)
 			for i := range 2 * consulstore.MinStreak {
