@@ -13,9 +13,9 @@ import (
 )
 
 // MaxIdle is how long a connection may be idle and still be used. A request on one that a gateway has
-// dropped would time out, and cannot be repeated. A [Tracker] enforces it for HTTP/1. For HTTP/2, use it
-// as the transport's IdleConnTimeout.
-const MaxIdle = 10 * time.Second
+// dropped would time out, and cannot be repeated. Common gateways allow at least four minutes. A [Tracker]
+// enforces the limit for HTTP/1.
+const MaxIdle = 3 * time.Minute
 
 // Tracker replaces connections that net/http would keep using: those that a NAT or load
 // balancer has dropped silently, and those to a failed server whose address has moved. After

@@ -17,7 +17,7 @@ import (
 )
 
 // gatewayTimeout is how long a gatewayConn may be idle.
-const gatewayTimeout = 15 * time.Second
+const gatewayTimeout = 4 * time.Minute
 
 // gatewayConn silently discards all data once it has been idle for too long.
 type gatewayConn struct {
@@ -91,7 +91,7 @@ func TestHTTP2ConnectionThatWasDroppedWhileIdleCostsNoCall(t *testing.T) {
 		for _, step := range []struct {
 			idle  time.Duration
 			dials int
-		}{{0, 1}, {5 * time.Second, 1}, {gatewayTimeout + time.Second, 2}} {
+		}{{0, 1}, {30 * time.Second, 1}, {gatewayTimeout + time.Second, 2}} {
 			time.Sleep(step.idle)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			_, err := s.listKeys(ctx, "quorum/", "")

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/opener"
 	"github.com/quorumlock/quorum/internal/opener/credentials"
 	"github.com/quorumlock/quorum/internal/tlsfiles"
@@ -116,9 +115,9 @@ func newClient(source *credentials.Source) (*api.Client, *connections, error) {
 	config := &api.Config{Address: dsn.Host, Scheme: "http", Token: "placeholder"}
 	transport := &http.Transport{
 		MaxIdleConnsPerHost: idleConnections,
-		IdleConnTimeout:     httpconn.MaxIdle, // the Tracker applies this limit only to HTTP/1
-		ForceAttemptHTTP2:   true,             // a custom TLS dialer would otherwise disable it
-		DisableCompression:  true,             // compressing a response costs the agent more than producing it
+		IdleConnTimeout:     time.Minute, // before common gateways drop a connection
+		ForceAttemptHTTP2:   true,        // a custom TLS dialer would otherwise disable it
+		DisableCompression:  true,        // compressing a response costs the agent more than producing it
 	}
 	port := ":8500"
 	if files != nil {
