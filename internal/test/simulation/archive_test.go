@@ -17,9 +17,9 @@ const archiveKey, archiveValue, archiveTick = "archive", "archived", "1"
 func (s *simulation) writeArchive(ctx context.Context, r *random) {
 	p := s.newProcess(r, "archivist")
 	if one := only(pick(r, s.initial.stores.ids()...)); !r.oneIn(4) && s.initial.hasQuorumWithout(one) {
-		p.cutOff = one
+		p.cutOff.Store(uint32(one))
 	}
-	s.archived = s.initial.stores &^ p.cutOff
+	s.archived = s.initial.stores &^ storeMask(p.cutOff.Load())
 	l := p.newLocker(s.initial)
 	err := l.Once(ctx, archiveKey, archiveTick, func(ctx context.Context, lease *quorum.Lease) error { return lease.SetValue(ctx, archiveValue) })
 	if err != nil {
@@ -35,7 +35,7 @@ func (s *simulation) checkArchive(ctx context.Context, r *random) {
 	// A store that adds no spare to the set may still be recovering, because checkClientsWork does not wait for it.
 	one, unready := storeMask(s.interrupted.Load()), s.timeline.affected(nil, s.instant(), recovering)
 	if len(s.changes) == 0 && set.hasQuorumWithout(one|unready) {
-		p.cutOff = one
+		p.cutOff.Store(uint32(one))
 	}
 	l := p.newLocker(set)
 	defer l.Close(ctx) // it holds no locks
@@ -80,7 +80,7 @@ func (s *simulation) drawToken(ctx context.Context, r *random, key string, floor
 	p, set := s.newProcess(r, "archivist"), s.deployment.sets()[0]
 	p.floor = floor
 	if one := only(pick(r, set.stores.ids()...)); set.hasQuorumWithout(one) {
-		p.cutOff = one
+		p.cutOff.Store(uint32(one))
 	}
 	l := p.newLocker(set)
 	defer l.Close(ctx) // it releases the lease, and may report the store that is cut off

@@ -97,6 +97,21 @@ var bugs = []bug{
 		seeds:   []uint64{27, 84, 96, 99, 144},
 	},
 	{
+		name:    "occupied-store-waits-for-the-next-renewal",
+		edits:   []edit{{"internal/core/backfill.go", "if occupied == 0 ||", "if BUG || occupied == 0 ||"}},
+		symptom: "^stall/spare vote",
+		strict:  true,
+		needs:   []feature{usePollers},
+		seeds:   []uint64{102, 168, 300, 360, 402},
+	},
+	{
+		name:    "fail-on-outage-waits-for-the-stage",
+		edits:   []edit{{"acquire_retry.go", "&& !a.settings.failOnOutage", "&& (BUG || !a.settings.failOnOutage)"}},
+		symptom: "^stall/FailOnOutage",
+		needs:   []feature{changeSets, changeStraggler},
+		seeds:   []uint64{2, 22, 37, 52, 73},
+	},
+	{
 		name: "each-member-locks-its-own-copy-of-a-partition",
 		edits: []edit{{"recipes/partition/balance.go", "m.locks.Do(ctx, Key(m.group, name),",
 			"m.locks.Do(ctx, Key(m.group, name)+map[bool]string{true: m.id}[BUG],"}},

@@ -41,14 +41,16 @@ type call struct {
 	options []quorum.Option
 	ttl     time.Duration // zero selects the Locker's default
 	hold    time.Duration // how long the lock is to be held
+	wait    time.Duration // the argument of Wait, if timeout is set
 	slots   int
 	failing bool // its job returns an error
 	// These report which options are set.
-	timeout, noRenew, heartbeat, minHold, maxHold, margin bool
+	timeout, failOnOutage, noRenew, heartbeat, minHold, maxHold, margin bool
 
 	// history.mu guards the remaining fields.
 	span
 	waitingSince time.Duration // never, unless the call waits for a lock
+	endedAt      time.Duration // when the monitor first found ctx done, or never
 	acquired     bool
 	leader       string // the latest report of WatchLeader
 }
@@ -57,14 +59,19 @@ type call struct {
 func (c *client) work(r *random, workload feature) {
 	k := c.newCall(r, workload)
 	if c.sim.on.sometimes(r, useCancel, 3) {
-		defer time.AfterFunc(r.upTo(pick(r, 4*c.latency, time.Second, 8*time.Second)), k.cancel).Stop()
+		if d := r.upTo(pick(r, 4*c.latency, time.Second, 8*time.Second)); d/time.Microsecond%2 == 0 {
+			defer time.AfterFunc(d, k.cancel).Stop()
+		} else {
+			defer k.cancel()
+			k.ctx, k.cancel = context.WithTimeout(k.ctx, d)
+		}
 	}
 	k.perform(k.prepare())
 }
 
 func (c *client) newCall(r *random, workload feature) *call {
 	s := c.sim
-	k := &call{client: c, random: r, workload: workload, span: span{s.now(), never}, waitingSince: never, slots: s.slots}
+	k := &call{client: c, random: r, workload: workload, span: span{s.now(), never}, waitingSince: never, endedAt: never, slots: s.slots}
 	k.ctx, k.cancel = context.WithCancel(c.ctx)
 	return k
 }
@@ -90,9 +97,12 @@ func (k *call) drawOptions() {
 		k.ttl = pick(r, shortestTTL, s.timeline.lowestMaxTTL(s.instant()))
 		k.options = append(k.options, quorum.TTL(k.ttl))
 		if k.timeout = r.oneIn(3); k.timeout {
-			k.options = append(k.options, quorum.Wait(pick(r, 0, 3*time.Second)))
+			k.wait = pick(r, 0, 3*time.Second)
+			k.options = append(k.options, quorum.Wait(k.wait))
 		} else {
-			k.options = append(k.options, pick(r, quorum.FailOnOutage(), quorum.RenewEvery(shortestTTL/3), quorum.AskOrder(drawOrder(r)), quorum.WaitForever()))
+			options := []quorum.Option{quorum.FailOnOutage(), quorum.RenewEvery(shortestTTL / 3), quorum.AskOrder(drawOrder(r)), quorum.WaitForever()}
+			i := r.intN(len(options))
+			k.options, k.failOnOutage = append(k.options, options[i]), i == 0
 		}
 	}
 	k.minHold = k.maybeAdd(useMinHold, quorum.MinHold(minHold))

@@ -66,6 +66,10 @@ func (s *simulation) breakNetwork(p *process, stores storeMask, kind feature, le
 		f.effect = strayVotes
 	}
 	s.timeline.add(f)
+	if kind == netRefuse && s.throttles() && f.to < never {
+		f.to, f.network = f.to+backoffAfter(f.to), ""
+		s.timeline.add(f)
+	}
 }
 
 // loseData restarts the stores, usually without their data.

@@ -83,6 +83,8 @@ const (
 	useNested        feature = "nested"
 	useStrategies    feature = "strategies"
 	useMixedTTLs     feature = "mixed-ttls"      // the processes of a contest differ in their TTLs; only strict scenarios draw it
+	usePollers       feature = "pollers"         // processes poll the lock of a witness; only strict scenarios draw it
+	useThrottling    feature = "throttling"      // a key-value store that refuses requests reports that it throttles them
 	useFaultAfterJob feature = "fault-after-job" // a fault or cancellation coincides with the end of a function
 )
 
@@ -109,6 +111,7 @@ const (
 	changeEarlyConfig  feature = "early-config"
 	changeLateConfig   feature = "late-config"
 	changeWrongConfig  feature = "wrong-config"
+	changeStraggler    feature = "straggler"    // a client misses the change, and then reaches only some stores
 	changeWakesClients feature = "act-at-stage" // calls and faults coincide with stage transitions
 )
 
@@ -157,12 +160,23 @@ func drawFeatures(r *random, strict bool) features {
 	if newRandom(r.state.Load() + 1).oneIn(3) { // likewise
 		on[useMargin] = true
 	}
+	extra := newRandom(r.state.Load() + 2) // likewise
 	if strict {
 		on.makeStrict(r)
+		on.maybe(extra, usePollers, 3)
 	} else {
+		on.maybe(extra, useThrottling, 3)
+		on.maybe(extra, changeStraggler, 4)
 		on.drawWrites(newRandom(r.state.Load())) // a separate stream leaves the rest of the scenario as it is
 	}
 	return on
+}
+
+// maybe enables f in one of n calls.
+func (on features) maybe(r *random, f feature, n int) {
+	if r.oneIn(n) {
+		on[f] = true
+	}
 }
 
 // among returns the enabled features of a group.

@@ -44,6 +44,10 @@ var foundABug = []runOptions{
 	// The oracle expected a job to be canceled on time although a pause had just delayed its timers.
 	{seed: 977788768, ticks: true},
 	{seed: 977790367, ticks: true},
+	// Change blamed a finished change, because a store had failed over to a replica without the record of its end.
+	{seed: 131, keyValue: true},
+	// The operator began the next change although the command had been interrupted before it had updated every store.
+	{seed: 91002431},
 }
 
 // openDefects holds the failures that are known and not fixed yet.

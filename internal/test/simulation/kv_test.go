@@ -71,6 +71,13 @@ type (
 	directKey struct{}
 )
 
+// throttles reports whether a store that refuses requests for a while does so because of a rate limit.
+func (s *simulation) throttles() bool { return s.keyValue && s.on[useThrottling] }
+
+// backoffAfter returns how long clients may go on pausing after a throttling that ends at a time. Earlier
+// throttling can prolong the backoff; see the package comment of kvstore.
+func backoffAfter(end time.Duration) time.Duration { return min(2*time.Second+end, 15*time.Second) }
+
 // operate performs one read or write.
 func operate[T any](ctx context.Context, l kvLink, verb string, apply func() (T, error)) (T, error) {
 	if ctx.Value(directKey{}) != nil {
@@ -83,6 +90,10 @@ func operate[T any](ctx context.Context, l kvLink, verb string, apply func() (T,
 	total := s.timeline.networkFault(p, l.id, never-1) != "" || s.strict && kind != netSlow // the fault spares no operation
 	if kind == netDuplicate || !total && l.random.oneIn(2) {                                // a driver must not repeat a write
 		kind = ""
+	}
+	if kind == netRefuse && s.throttles() && !total {
+		time.Sleep(time.Millisecond)
+		return *new(T), quorum.Undelivered(kvstore.ErrThrottled)
 	}
 	delay := time.Microsecond + l.random.upTo(200*time.Microsecond)
 	return transmit(ctx, l.link, kind, delay, verb, func(context.Context) (T, error) { return apply() })

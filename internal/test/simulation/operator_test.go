@@ -87,6 +87,7 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 	}
 	punctual.Wait()
 
+	finishStraggler := s.startStraggler(ctx, c)
 	s.timeline.beginUsing(c.to, s.now())
 	s.deployment.locked(func() { c.rollingOut = false })
 	s.advance(ctx, r, c)
@@ -103,6 +104,7 @@ func (s *simulation) performChange(ctx context.Context, r *random, c *change, la
 	s.deployment.locked(func() { s.deployment.current = c.result() })
 	s.timeline.useOnly(c.result(), s.now())
 	s.retire(r, c, later)
+	finishStraggler()
 	everyone.Wait()
 	s.deployment.locked(func() { s.deployment.change = nil })
 }
@@ -237,7 +239,9 @@ func (s *simulation) runCommands(ctx context.Context, r *random, c *change, ever
 		if tooLate {
 			return false
 		}
-		if !reached(report, stage) || everyStore && slices.ContainsFunc(report.Stores, func(s quorum.ChangeStore) bool { return s.Err != nil }) {
+		// An interrupted command can report the last stage although it has not finished updating an emptied store.
+		leftBehind := func(s quorum.ChangeStore) bool { return s.Err != nil || stage == quorum.ChangeDone && s.Stage != stage }
+		if !reached(report, stage) || everyStore && slices.ContainsFunc(report.Stores, leftBehind) {
 			if reached(report, stage) && slices.ContainsFunc(report.Stores, isForeign) && s.mayReviveEarlierChange(c) {
 				s.strand(excuseDelayedStage)
 			}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -17,7 +18,8 @@ type process struct {
 	lateLimit   time.Duration // the longest delay of a late or duplicated request
 	ttl         time.Duration // the default TTL, if MaxTTL allows it
 	ranksByCost bool          // false also stands for an earlier release, which ranks the stores differently
-	cutOff      storeMask     // stores that it never reaches, which the timeline does not record because they excuse nothing
+	cutOff      atomic.Uint32 // a storeMask of the stores that it cannot reach, which the timeline does not record because they excuse nothing
+	blind       atomic.Bool   // its queries for the stage fail, which excuses nothing either
 	floor       int64         // the lowest token that its acquisitions request
 	onStage     func()        // if set, called when one of its requests changes the stage of a store
 }

@@ -16,7 +16,8 @@ type rejection struct {
 	store   int
 	key     string
 	kind    quorum.Kind
-	ahead   bool // the store has no holder, but its counter is ahead
+	ahead   bool          // the store has no holder, but its counter is ahead
+	left    time.Duration // of the vote that is in the way
 }
 
 func isAhead(kind quorum.Kind, refused *quorum.RefusedError) bool {
