@@ -14,6 +14,14 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/recovery"
 )
 
+// This file decides which membership change a Locker follows, and moves the Locker between that change's sets. A
+// Locker follows one change at a time. It may switch to another only if the first is over or has not begun, because
+// it would otherwise not know which set is the old one of the next. A [membership.Follower] reads the stage and
+// calls the methods of followedChange. Leases and calls in progress react to a move in change_move.go.
+//
+// Each set has a backend, which holds the Locker's state for that set. Locker.home is the backend for which the
+// Locker was created, and Locker.backend returns the one in use.
+
 // DuringChange returns a Locker that follows a membership change from one set of stores to another,
 // and back if the change is abandoned. It can be called before, during or after the change. Held
 // leases move to the new stores with their tokens unchanged, waiters keep waiting, and other calls
@@ -48,9 +56,10 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		var last core.Location // of the change that from is already following
 		previous := from.change.Load()
 		if previous != nil {
-			last = readUntilSettled(ctx, func() core.Location { return previous.Refresh(ctx) })
+			last = readUntilConclusive(ctx, func() core.Location { return previous.Refresh(ctx) })
 			if p, at, end := previous.successor(ctx, to, last); p != nil {
-				p.joint.ttlCap = previous.missedLimit(last)
+				// from has missed the end of the previous change, so it goes there first.
+				p.joint.ttlCap = previous.ttlCapIfMissed(last)
 				previous.Close()
 				previous.MoveTo(ctx, end, uint64(previous.route.Load().joint.fingerprint))
 				if from.follow(ctx, p, at, from.moves.Load()) {
@@ -61,7 +70,7 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 		moves := from.moves.Load()
 		old, new := sides(from, to)
 		if old.fingerprint == new.fingerprint {
-			if !previous.mayEnd(last) {
+			if !previous.mayStopFollowing(last) {
 				return nil, changeInProgressError(ctx, last)
 			}
 			return from, nil // other clients use these servers, even if the new list reuses a name
@@ -74,10 +83,10 @@ func DuringChange(ctx context.Context, from, to *Locker) (*Locker, error) {
 			p.joint = previous.route.Load().joint.backendConfig
 			return p.lockerAt(ctx, last)
 		}
-		if !previous.mayEnd(last) && !previous.isCorrectedBy(p) {
+		if !previous.mayStopFollowing(last) && !previous.isCorrectedBy(p) {
 			return nil, changeInProgressError(ctx, last)
 		}
-		p.joint.ttlCap = previous.missedLimit(last)
+		p.joint.ttlCap = previous.ttlCapIfMissed(last)
 		at := p.read(ctx)
 		if from.follow(ctx, p, at, moves) {
 			return p.lockerAt(ctx, at)
@@ -100,7 +109,8 @@ func sides(from, to *Locker) (old, new *backend) {
 		return current, new
 	}
 	r := c.route.Load()
-	if current == r.new && (current.fingerprint != new.fingerprint || current == from.home) {
+	describesNextChange := current.fingerprint != new.fingerprint || current == from.home
+	if current == r.new && describesNextChange {
 		return current, new // the change that from has followed is over, or from was created for its new set
 	}
 	return r.old, new
@@ -130,19 +140,19 @@ func planChange(from, to *Locker, old, new *backend) (*changePlan, error) {
 // read reads the stage, and adopts the fingerprint that the stores use for the joint set.
 func (p *changePlan) read(ctx context.Context) core.Location {
 	stores := newBackend(p.to, p.joint).changeStores()
-	return readUntilSettled(ctx, func() core.Location {
+	return readUntilConclusive(ctx, func() core.Location {
 		r := stores.Read(ctx)
 		p.joint = p.joint.withJoint(r.Joint)
 		return r.Location
 	})
 }
 
-// readUntilSettled repeats a reading while unresponsive stores may hide the stage. A client that
+// readUntilConclusive repeats a reading while unresponsive stores may hide the stage. A client that
 // chose an earlier set only because connecting used up the first timeout would be rejected.
-func readUntilSettled(ctx context.Context, read func() core.Location) core.Location {
+func readUntilConclusive(ctx context.Context, read func() core.Location) core.Location {
 	const attempts = 3
 	at := read()
-	for n := 1; n < attempts && !at.Settled && ctx.Err() == nil; n++ {
+	for n := 1; n < attempts && !at.Conclusive && ctx.Err() == nil; n++ {
 		at = read()
 	}
 	return at
@@ -187,7 +197,8 @@ func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Lo
 		if found.Status != core.StatusServed || found.Position == core.PositionOld {
 			continue
 		}
-		if next == nil || (next.joint.legacy && !p.joint.legacy) { // if both sides match, an earlier release is less likely; see missedLimit
+		// The joint fingerprint of an earlier release can match both sides (see ttlCapIfMissed), so it is the last choice.
+		if next == nil || (next.joint.legacy && !p.joint.legacy) {
 			next, at = p, found
 			end = side.Position
 		}
@@ -195,17 +206,17 @@ func (c *followedChange) successor(ctx context.Context, to *Locker, last core.Lo
 	return next, at, end
 }
 
-// missedLimit returns the longest TTL that is safe during the change that follows c, or 0 if there is
+// ttlCapIfMissed returns the longest TTL that is safe during the change that follows c, or 0 if there is
 // no such limit. c may be nil, and last is its latest reading.
 //
 // If c changes only MaxTTL and the Locker has missed its outcome, the next change may start from either
 // value. The joint fingerprint of an earlier release does not show which.
-func (c *followedChange) missedLimit(last core.Location) time.Duration {
+func (c *followedChange) ttlCapIfMissed(last core.Location) time.Duration {
 	if c == nil || last.Status == core.StatusServed {
 		return 0
 	}
 	r := c.route.Load()
-	if r.old.set.shape.Describe() != r.new.set.shape.Describe() {
+	if changesOnlyMaxTTL := r.old.set.shape.Describe() == r.new.set.shape.Describe(); !changesOnlyMaxTTL {
 		return r.joint.ttlCap
 	}
 	return r.joint.ttlLimit()
@@ -239,9 +250,9 @@ func (c *followedChange) isCorrectedBy(p *changePlan) bool {
 	return r.target() == core.PositionOld && r.matches(p)
 }
 
-// mayEnd reports whether the Locker may stop following c, which may be nil. last is c's latest
+// mayStopFollowing reports whether the Locker may stop following c, which may be nil. last is c's latest
 // reading. While c may be in progress, it is not known which of its sets precedes the next.
-func (c *followedChange) mayEnd(last core.Location) bool {
+func (c *followedChange) mayStopFollowing(last core.Location) bool {
 	if c == nil {
 		return true
 	}
@@ -249,7 +260,7 @@ func (c *followedChange) mayEnd(last core.Location) bool {
 	case core.PositionNew:
 		return true
 	case core.PositionOld:
-		return last.Settled || !c.Active() || c.to.isClosed()
+		return last.Conclusive || !c.Active() || c.to.isClosed()
 	}
 	return false
 }
@@ -394,8 +405,8 @@ func (c *followedChange) Announce(ctx context.Context) {
 	leave()
 }
 
-// Detached implements [membership.Client].
-func (c *followedChange) Detached(p core.Position) bool {
+// StoresClosed implements [membership.Client].
+func (c *followedChange) StoresClosed(p core.Position) bool {
 	switch p {
 	case core.PositionOld:
 		return c.to.isClosed() // the Locker cannot reach the stores that it would move to

@@ -12,6 +12,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/membership"
 )
 
+// This file decides what happens to calls and leases when their Locker moves to another set during a membership
+// change. A call that failed because the stage had advanced is repeated on the set that the stores now serve. A
+// held lease moves along the same route as its Locker. A marshaled lease cannot move, so the file also chooses
+// the set on which it is resumed. Each set has a backend, which holds the Locker's state for that set.
+
 // onCurrentSet runs op on the Locker's current set of stores. Every operation that needs a quorum
 // goes through it, so that none has to know about membership changes.
 //
@@ -217,7 +222,7 @@ func (l *Lease) moveAlongRoute(now clock.Instant) {
 // isReleasedBy reports whether the lock is free once the given members have released it. A lease does
 // not move after its release, so the Locker may already have left the joint set for one of its halves.
 // The caller holds the driver's lock.
-func (l *Lease) isReleasedBy(members core.Set) bool {
+func (l *Lease) isReleasedBy(members core.Mask) bool {
 	b := l.backend()
 	if l.route != nil && b == l.route.joint {
 		switch l.route.target() {
@@ -274,7 +279,7 @@ func (l *Lease) fingerprint() Fingerprint {
 	if l.route == nil {
 		return l.backend().fingerprint
 	}
-	if l.machine.DependsOnOldSet() || (l.machine.Raised() && l.machine.ResumableOnOldSet()) {
+	if l.machine.DependsOnOldSet() || (l.machine.Unresumable() && l.machine.ResumableOnOldSet()) {
 		return l.route.old.fingerprint
 	}
 	return l.backend().fingerprint

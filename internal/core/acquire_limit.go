@@ -18,7 +18,7 @@ var limitDoublings = [...]uint8{0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
 // lag is what a waiting lease knows about stores that do not respond within CallLimit.
 type lag struct {
 	afterSeq uint32 // the last call that was sent before step changed
-	stores   Set    // their last call failed, or took longer than CallLimit
+	stores   Mask   // their last call failed, or took longer than CallLimit
 	step     uint8  // index into limitDoublings
 	timedOut bool   // a call of this step has timed out
 }

@@ -325,7 +325,7 @@ func runToCompletion(rng *rand.Rand, herd []*core.Quorum, servers []*model.Store
 // countingStores is a set of model stores that counts its messages.
 type countingStores struct {
 	servers   []*model.Store
-	down      core.Set
+	down      core.Mask
 	messages  int
 	heldAfter int // round trips until a client held the lock; 0 if none did
 }

@@ -53,7 +53,7 @@ func (q *Quorum) doubtful(by int) bool {
 	return q.Contended()&q.identity.Ranking.before(by) != 0 || q.members[by].share.Doubtful
 }
 
-func (q *Quorum) splitMembers() Set {
+func (q *Quorum) splitMembers() Mask {
 	return q.Contended() & q.membersWhere(func(m *member) bool { return m.share.Split })
 }
 
@@ -122,7 +122,7 @@ func (q *Quorum) concurrentHolder(now clock.Instant, a Response) bool {
 // it queries the rest when the arbiter voted for this attempt or only the arbiter's vote is
 // missing. It also does so when there is no arbiter, because every store queried so far is slow,
 // has failed or reported an old holder: no timely response is left that could decide.
-func (q *Quorum) requestArbitrated(now clock.Instant, votes, waiting Set) {
+func (q *Quorum) requestArbitrated(now clock.Instant, votes, waiting Mask) {
 	rule := q.cfg.Rule
 	said, by := q.verdict()
 	split := q.Contended() != 0
@@ -144,7 +144,7 @@ func (q *Quorum) requestArbitrated(now clock.Instant, votes, waiting Set) {
 
 // overruled reports whether the arbiter voted for another client and the remaining healthy stores
 // cannot compensate for it.
-func (q *Quorum) overruled(votes Set) bool {
+func (q *Quorum) overruled(votes Mask) bool {
 	if !q.arbitrated() {
 		return false
 	}
@@ -160,8 +160,8 @@ func (q *Quorum) overruled(votes Set) bool {
 // coversPreferredQuorum reports whether votes, together with the arbiter by, cover the quorum that all clients
 // query first. Only one client can have those votes, even if others queried additional stores
 // because some were slow.
-func (q *Quorum) coversPreferredQuorum(votes Set, by int) bool {
-	var first Set
+func (q *Quorum) coversPreferredQuorum(votes Mask, by int) bool {
+	var first Mask
 	for n := range q.members {
 		i := q.identity.Ranking.At(n)
 		m := &q.members[i]

@@ -128,7 +128,7 @@ func (q *Quorum) checkRound(now clock.Instant) {
 
 // roundProgress returns the votes that the round has extended, those that it has or still may extend,
 // and whether it awaits a response.
-func (q *Quorum) roundProgress() (done, possible Set, waiting bool) {
+func (q *Quorum) roundProgress() (done, possible Mask, waiting bool) {
 	for i := range q.members {
 		m := &q.members[i]
 		if m.vote == granted || m.repairing(q.round.n) {
@@ -153,8 +153,8 @@ func (q *Quorum) roundAwaits(m *member) bool {
 }
 
 // renews reports whether extending the given votes renews the lease.
-func (q *Quorum) renews(now clock.Instant, extended Set) bool {
-	return q.cfg.Rule.Met(extended) || (q.cfg.Bugs.has(BugCatchUpRenews) && q.rulesOutSuccessor(now, extended))
+func (q *Quorum) renews(now clock.Instant, extended Mask) bool {
+	return q.cfg.Rule.Met(extended) || (q.cfg.Bugs.has(BugOldQuorumRenews) && q.rulesOutSuccessor(now, extended))
 }
 
 // roundValidity returns the end of the validity that the current round provides.

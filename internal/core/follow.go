@@ -7,6 +7,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// This file decides when and how a held lease moves to another set during a membership change, so that its
+// holder can keep working. The positions are, in order: the old set, the bridge, the joint set and the new set.
+//
 // A client that knows both sets of a membership change follows it. It reads the stage from the
 // stores ([Locate]), starts new acquisitions on the set that they serve, and moves its held
 // leases there ([Lease.Move]). Votes belong to an owner and not to a set, so a move sends nothing
@@ -21,11 +24,11 @@ import (
 //
 // Only the step from the old to the joint set needs additional votes, which repairs provide. A
 // repair can be rejected for a long time, so a lease first enters PositionBridge and keeps renewing
-// as a client of the old set. If the stores have stopped serving that set, the lease catches up
-// instead: it must collect a joint quorum before its old validity ends.
+// as a client of the old set. If the stores have stopped serving that set, the lease skips the
+// bridge: it must collect a joint quorum before its old validity ends.
 
 // Votes do not show which set their holder uses. While a change is in progress, a following client
-// therefore keeps a short-lived vote on a key of its own, which starts with MarkerPrefix. The label
+// therefore keeps a marker: a short-lived vote on a separate key that starts with MarkerPrefix. The label
 // of that vote is one of the texts below, followed by the client's process in parentheses. Markers
 // only tell an operator when to continue; no guarantee depends on them.
 const (
@@ -37,8 +40,8 @@ const (
 // Bridge describes the old set within the joint set. Store indexes refer to the joint set.
 type Bridge struct {
 	Old, Joint *Rule
-	OldStores  Set
-	From       uint64 // fingerprint of the old set
+	OldStores  Mask
+	From       Fingerprint // of the old set
 }
 
 // Move describes the destination of a lease.
@@ -48,7 +51,7 @@ type Move struct {
 	Ranking Ranking
 	// Sources has an entry for each member of the destination: the members of the lease's current
 	// set with which it shares a store. There can be several if either set is nested.
-	Sources []Set
+	Sources []Mask
 }
 
 // Follow makes the lease follow a membership change. at is the position of its configuration.
@@ -112,10 +115,11 @@ func (q *Quorum) nextPosition(target Position) Position {
 		return min(target, PositionJoint)
 	case target > PositionBridge:
 		return min(target, at+1)
+	// The change is at ChangeJoining, and the lease is on the bridge or the joint set.
 	case q.cfg.Bridge.Joint.Met(q.Votes()):
 		return PositionJoint
-	case q.catchingUp():
-		return PositionBridge
+	case q.awaitsJointQuorum():
+		return PositionBridge // the old set is served, so the lease need not risk its validity
 	}
 	return q.position
 }
@@ -171,8 +175,8 @@ func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 		}
 		q.members[i].want = wantNothing
 	}
-	q.scratch.calls = q.scratch.calls[:0] // calls that have not been sent yet have the indexes of the previous set
-	regrouped := q.cfg.Composite || cfg.Composite
+	q.scratch.calls = q.scratch.calls[:0]         // calls that have not been sent yet have the indexes of the previous set
+	regrouped := q.cfg.Composite || cfg.Composite // either set is nested, so members need not correspond
 	members := make([]member, len(m.Sources))
 	for i, sources := range m.Sources {
 		members[i] = q.movedMember(sources, regrouped)
@@ -182,7 +186,7 @@ func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 	q.position = m.To
 	q.members = members
 	q.identity.Ranking = m.Ranking
-	q.confirmedPosition = min(q.confirmedPosition, m.To) // a lease that moves back must catch up again
+	q.confirmedPosition = min(q.confirmedPosition, m.To) // a lease that moves back needs a joint quorum again
 	q.unhealthy = 0
 	q.probeDue = 0
 	q.blocking = 0
@@ -194,7 +198,7 @@ func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 // movedMember returns the state of a member of the destination. If stores are regrouped, it is not
 // known which of them have a vote, so the member is assumed to have one if any source does. The
 // next round verifies that before it counts the vote.
-func (q *Quorum) movedMember(sources Set, regrouped bool) member {
+func (q *Quorum) movedMember(sources Mask, regrouped bool) member {
 	moved := member{inFlight: &inFlight{giveUpAt: Never, hedgeAt: Never}}
 	for i := range q.members {
 		switch m := &q.members[i]; {
@@ -219,7 +223,7 @@ func (q *Quorum) movedMember(sources Set, regrouped bool) member {
 
 // fingerprint returns the set on whose behalf store i is addressed. On the bridge, an old quorum
 // renews the lease, which is safe only as long as those stores serve the old set.
-func (q *Quorum) fingerprint(i int) uint64 {
+func (q *Quorum) fingerprint(i int) Fingerprint {
 	if q.position == PositionBridge && q.cfg.Bridge.OldStores.Has(i) && !q.cfg.Bugs.has(BugBridgeAsJoint) {
 		return q.cfg.Bridge.From
 	}
@@ -243,19 +247,19 @@ func (q *Quorum) roundRejected() bool {
 	return q.following && !q.round.won && !q.cfg.Rule.Met(Full(len(q.members))&^q.membersWhere(rejected))
 }
 
-// catchingUp reports whether the lease uses the joint set but has no joint quorum since it moved there.
-func (q *Quorum) catchingUp() bool {
-	return q.position == PositionJoint && (q.confirmedPosition < PositionJoint || q.cfg.Bugs.has(BugAlwaysCatchingUp))
+// awaitsJointQuorum reports whether the lease uses the joint set but has no joint quorum since it moved there.
+func (q *Quorum) awaitsJointQuorum() bool {
+	return q.position == PositionJoint && (q.confirmedPosition < PositionJoint || q.cfg.Bugs.has(BugOldQuorumAlwaysSuffices))
 }
 
 // rulesOutSuccessor reports whether uninterrupted votes in s prove that the key has had no later
-// holder. That takes a quorum. While the lease is catching up, an old quorum is enough: the new set
+// holder. That takes a quorum. Before the first joint quorum, an old one is enough: the new set
 // grants the key to nobody before the lease's validity ends, and the quorums of the other two sets intersect it.
-func (q *Quorum) rulesOutSuccessor(now clock.Instant, s Set) bool {
+func (q *Quorum) rulesOutSuccessor(now clock.Instant, s Mask) bool {
 	if q.cfg.Rule.Met(s) {
 		return true
 	}
-	oldQuorumSuffices := q.catchingUp() && now < q.until && !q.cfg.Bugs.has(BugNoCatchUp)
+	oldQuorumSuffices := q.awaitsJointQuorum() && now < q.until && !q.cfg.Bugs.has(BugOldQuorumNeverSuffices)
 	return oldQuorumSuffices && q.cfg.Bridge.Old.Met(s)
 }
 

@@ -92,8 +92,8 @@ func (sc *followScope) leaseConfig(p core.Position) core.LeaseConfig {
 	cfg.Request.Set, cfg.Request.Mode, cfg.Request.TTL, cfg.Request.MaxTTL = set, sc.mode, changeTTL, changeTTL
 	cfg.BackoffMin, cfg.BackoffMax = time.Second, time.Second // a failed round is repeated after the next tick
 	cfg.Bridge = &core.Bridge{Old: sc.rules[from], Joint: sc.rules[joint], OldStores: sc.old, From: from}
-	cfg.Rule = core.Tabulate(len(stores), func(votes core.Set) bool {
-		var global core.Set
+	cfg.Rule = core.Tabulate(len(stores), func(votes core.Mask) bool {
+		var global core.Mask
 		for i, store := range stores {
 			if votes.Has(i) {
 				global = global.With(store)
@@ -140,7 +140,7 @@ func (s *followState) drive(sc *followScope, event func(*core.Lease, clock.Insta
 	for next, due := s.lease.NextMove(); due; next, due = s.lease.NextMove() {
 		_, before := sc.storesAt(s.lease.Position())
 		_, after := sc.storesAt(next)
-		sources := make([]core.Set, len(after))
+		sources := make([]core.Mask, len(after))
 		for i, store := range after {
 			if j := slices.Index(before, store); j >= 0 {
 				sources[i] = sources[i].With(j)
@@ -178,9 +178,9 @@ func (s *followState) respond(sc *followScope, call int, a core.Response) error 
 }
 
 func (s *followState) readStage(sc *followScope) error {
-	members := make([]core.Member, sc.n())
+	members := make([]core.SetsResponse, sc.n())
 	for i, store := range s.stores {
-		members[i] = core.Member{Responded: true, Sets: store.Record.Sets()}
+		members[i] = core.SetsResponse{Responded: true, Sets: store.Record.Sets()}
 	}
 	s.client.Observe(s.client.Locate(sc.config(core.ChangeNone, sc.bugs), members))
 	return s.drive(sc, func(l *core.Lease, now clock.Instant) { l.Retarget(now, s.client.Position) })
@@ -191,14 +191,14 @@ func (s *followState) readStage(sc *followScope) error {
 func (s *followState) operate(sc *followScope) {
 	step := s.script[0]
 	s.script = s.script[1:]
-	sets := map[core.ChangeStage]core.Sets{
-		core.ChangeOld: core.SetsOf(from), core.ChangeJoining: core.SetsOf(from, joint), core.ChangeJoined: core.SetsOf(joint),
-		core.ChangeOpened: core.SetsOf(joint, to), core.ChangeDone: core.SetsOf(to),
+	sets := map[core.ChangeStage]core.Fingerprints{
+		core.ChangeOld: core.FingerprintsOf(from), core.ChangeJoining: core.FingerprintsOf(from, joint), core.ChangeJoined: core.FingerprintsOf(joint),
+		core.ChangeOpened: core.FingerprintsOf(joint, to), core.ChangeDone: core.FingerprintsOf(to),
 	}[step.stage]
 	switch step.stage {
 	case core.ChangeJoining:
 		if !sc.old.Has(step.store) {
-			sets = core.SetsOf(joint)
+			sets = core.FingerprintsOf(joint)
 		}
 	case core.ChangeJoined:
 		s.joinedAt = s.now
@@ -216,7 +216,7 @@ func (s *followState) operate(sc *followScope) {
 func (s *followState) contend(sc *followScope, p core.Position, kind core.Kind) error {
 	set, stores := sc.storesAt(p)
 	r := core.Request{Verb: core.Acquire, Kind: kind, Key: key, Owner: core.Owner{ID: core.ID{2}, Attempt: 1}, TTL: changeTTL, MaxTTL: changeTTL, Set: set}
-	var votes core.Set
+	var votes core.Mask
 	for _, i := range stores {
 		if a := s.apply(i, r); a.Outcome == core.Granted {
 			votes, r.Floor = votes.With(i), max(r.Floor, a.Token)
@@ -385,9 +385,9 @@ func TestFollowingSearchDetectsMutants(t *testing.T) {
 		bug   core.Bugs
 	}{
 		"the bridge uses the joint fingerprint": {oneReading, core.BugBridgeAsJoint},
-		"an old quorum renews during catch-up":  {oneReading, core.BugCatchUpRenews},
+		"an old quorum renews during catch-up":  {oneReading, core.BugOldQuorumRenews},
 		"a move extends the validity":           {oneReading, core.BugMoveRenews},
-		"the catch-up never ends":               {forcedMove, core.BugAlwaysCatchingUp},
+		"the catch-up never ends":               {forcedMove, core.BugOldQuorumAlwaysSuffices},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m.scope.bugs = m.bug
@@ -412,7 +412,7 @@ func TestMoveDoesNotRenewALeaseWithoutRenewal(t *testing.T) {
 	until, now := l.Until(), clock.Instant(time.Second)
 	l.Retarget(now, core.PositionNew)
 	for to, due := l.NextMove(); due; to, due = l.NextMove() {
-		l.Move(now, core.Move{To: to, Config: &cfg, Sources: []core.Set{1}})
+		l.Move(now, core.Move{To: to, Config: &cfg, Sources: []core.Mask{1}})
 	}
 	l.Wake(now)
 	if calls := l.Calls(); len(calls) > 0 || l.Next() != until || l.Position() != core.PositionNew {
@@ -436,7 +436,7 @@ func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
 	if !due {
 		t.Fatal("no move is due")
 	}
-	l.Move(0, core.Move{To: to, Config: &after, Sources: []core.Set{1}})
+	l.Move(0, core.Move{To: to, Config: &after, Sources: []core.Mask{1}})
 	if calls := l.Calls(); len(calls) > 0 {
 		t.Errorf("the lease calls store %d of its previous set", calls[0].Store)
 	}
@@ -444,7 +444,7 @@ func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
 
 // membersOf parses one word for each store: the sets that it serves (Old, Joint, New, or X for any
 // other), "-" for none, or "?" for no response. A final "r" means that it has the record.
-func membersOf(text string) (members []core.Member) {
+func membersOf(text string) (members []core.SetsResponse) {
 	for word := range strings.FieldsSeq(text) {
 		var sets []uint64
 		for _, letter := range word {
@@ -452,7 +452,7 @@ func membersOf(text string) (members []core.Member) {
 				sets = append(sets, set)
 			}
 		}
-		members = append(members, core.Member{Responded: word != "?", Sets: core.SetsOf(sets...), Retired: strings.HasSuffix(word, "r")})
+		members = append(members, core.SetsResponse{Responded: word != "?", Sets: core.FingerprintsOf(sets...), Retired: strings.HasSuffix(word, "r")})
 	}
 	return members
 }
@@ -460,13 +460,13 @@ func membersOf(text string) (members []core.Member) {
 func TestLocate(t *testing.T) {
 	cfg := transition{old: 0b000111, new: 0b111000, oldNeed: 2, newNeed: 2}.config(core.ChangeNone, 0)
 	served := func(p core.Position) core.Location {
-		return core.Location{Position: p, Status: core.StatusServed, Settled: true}
+		return core.Location{Position: p, Status: core.StatusServed, Conclusive: true}
 	}
 	unknown := func(p core.Position) core.Location { return core.Location{Position: p, Status: core.StatusUnknown} }
 	mismatch := func(p core.Position) core.Location {
-		return core.Location{Position: p, Status: core.StatusMismatch, Settled: true}
+		return core.Location{Position: p, Status: core.StatusMismatch, Conclusive: true}
 	}
-	done := core.Location{Position: core.PositionNew, Status: core.StatusServed, Settled: true, Done: true}
+	done := core.Location{Position: core.PositionNew, Status: core.StatusServed, Conclusive: true, Done: true}
 	for _, c := range []struct {
 		name    string
 		current uint64

@@ -175,7 +175,7 @@ func (sr *runner) command(words []string) error {
 		}
 		l.Resume(sr.now, uint32(attempt), token)
 	case "unhealthy":
-		l.SetLatency(core.Latency{Unhealthy: core.Set(0).With(int(rest[0][0] - 'a'))})
+		l.SetLatency(core.Latency{Unhealthy: core.Mask(0).With(int(rest[0][0] - 'a'))})
 	case "detach":
 		l.Detach(sr.now)
 	case "notify":

@@ -14,17 +14,17 @@ type Latency struct {
 	// HedgeAfter is how long to wait for each store before also querying the next. A later
 	// response still counts. Zero means the call timeout.
 	HedgeAfter [MaxMembers]time.Duration
-	Unhealthy  Set // recently failed or unresponsive; queried last and not awaited
+	Unhealthy  Mask // recently failed or unresponsive; queried last and not awaited
 	// Failed holds the unhealthy stores whose last call had no definite outcome. An attempt that
 	// needs one waits for it only briefly. Failed is empty if all stores have failed.
-	Failed Set
+	Failed Mask
 	// Distant stores respond much more slowly than the others, regardless of load. They are
 	// queried only if the others cannot form a quorum.
-	Distant   Set
-	Preferred Set // see [Health]
-	ProbeDue  Set // unhealthy or distant stores that are due for a background probe
-	Idle      Set // stores without a call in flight
-	Responded Set // stores that have responded before; a first response may be slow
+	Distant   Mask
+	Preferred Mask // see [Health]
+	ProbeDue  Mask // unhealthy or distant stores that are due for a background probe
+	Idle      Mask // stores without a call in flight
+	Responded Mask // stores that have responded before; a first response may be slow
 }
 
 const (
@@ -57,7 +57,7 @@ const (
 type Health struct {
 	// Preferred holds the stores that only a costlier one can replace. A load that slows them would
 	// overwhelm the replacement, so they are not avoided merely for being slower than an idle store.
-	Preferred Set
+	Preferred Mask
 
 	stores [MaxMembers]storeHealth
 }

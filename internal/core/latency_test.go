@@ -15,7 +15,7 @@ func TestHealth(t *testing.T) {
 	h.RecordSent(0, 1)
 	for _, row := range []struct {
 		after     time.Duration
-		unhealthy core.Set
+		unhealthy core.Mask
 	}{{200*ms - 1, 0}, {200 * ms, 0b010}} {
 		if p := h.Latency(at(row.after), 3); p.HedgeAfter[0] != 200*ms || p.HedgeAfter[1] != 200*ms || p.Unhealthy != row.unhealthy {
 			t.Errorf("%v after the first call was sent, Latency = %+v", row.after, p)
@@ -36,7 +36,7 @@ func TestHealth(t *testing.T) {
 	h.RecordSent(at(time.Second), 1)
 	for _, row := range []struct {
 		after     time.Duration
-		unhealthy core.Set
+		unhealthy core.Mask
 	}{{20*ms - 1, 0}, {20 * ms, 0b010}} {
 		if p := h.Latency(at(time.Second+row.after), 3); p.Unhealthy != row.unhealthy {
 			t.Errorf("%v after a call without a response was sent, Unhealthy = %b, want %b", row.after, p.Unhealthy, row.unhealthy)
@@ -71,7 +71,7 @@ func TestHealth(t *testing.T) {
 func TestDistantStores(t *testing.T) {
 	for _, row := range []struct {
 		latency []time.Duration
-		want    core.Set
+		want    core.Mask
 	}{
 		{[]time.Duration{300, 1, 1, 1, 1}, 0b00001},
 		{[]time.Duration{300, 1, 300, 1, 1}, 0b00101},
@@ -102,7 +102,7 @@ func TestDistantStores(t *testing.T) {
 // If all stores have failed, or the only one, the cause may be the client itself or too
 // much load.
 func TestNoStoreIsMarkedFailedWhenAllFail(t *testing.T) {
-	for n, want := range map[int]core.Set{1: 0, 2: 0b01, 3: 0b011} {
+	for n, want := range map[int]core.Mask{1: 0, 2: 0b01, 3: 0b011} {
 		var h core.Health
 		fail := func(i int) {
 			h.RecordSent(0, i)
@@ -132,7 +132,7 @@ func beginAttempt(n int, order core.Order, p core.Latency) *core.Quorum {
 }
 
 // sent lists the outgoing requests and responds on behalf of the given stores.
-func sent(q *core.Quorum, now clock.Instant, responding core.Set) (log []string) {
+func sent(q *core.Quorum, now clock.Instant, responding core.Mask) (log []string) {
 	for calls := q.Calls(); len(calls) > 0; calls = q.Calls() {
 		for _, c := range calls {
 			log = append(log, fmt.Sprintf("%d %v %v", c.Store, c.Req.Verb, c.Req.Kind))
@@ -216,8 +216,8 @@ func TestSlowStoresGetTheFullTimeout(t *testing.T) {
 func TestUnhealthyStoreIsSkipped(t *testing.T) {
 	for _, row := range []struct {
 		order      core.Order
-		responding core.Set
-		probe      core.Set
+		responding core.Mask
+		probe      core.Mask
 		want       []string
 	}{
 		{core.InOrder, 0b110, 0, []string{"1 acquire new", "2 acquire new"}},
@@ -242,7 +242,7 @@ func TestUnhealthyStoreIsSkipped(t *testing.T) {
 func TestReleaseDoesNotWaitForASlowMinority(t *testing.T) {
 	for _, row := range []struct {
 		name         string
-		responding   core.Set
+		responding   core.Mask
 		acknowledged time.Duration // time of the response
 	}{
 		{"all respond", 0b111, 0},
@@ -273,7 +273,7 @@ func TestReleaseDoesNotWaitForASlowMinority(t *testing.T) {
 func TestFailedStoresGetAShortTimeout(t *testing.T) {
 	limit := config(3, 0).CallLimit
 	for _, row := range []struct {
-		failed     core.Set
+		failed     core.Mask
 		hedgeAfter time.Duration
 		want       time.Duration
 	}{

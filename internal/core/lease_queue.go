@@ -15,11 +15,11 @@ type queueState struct {
 	places        []queuePlace
 	failedRounds  uint8         // attempts that failed although it was our turn
 	nextAttemptAt clock.Instant // earliest start of the next attempt, or -Never
-	ready         Set           // stores where it is our turn
-	nextUp        Set           // stores where the next turn is ours
+	ready         Mask          // stores where it is our turn
+	nextUp        Mask          // stores where the next turn is ours
 	lingered      bool          // an attempt has waited in the stores for its turn
-	woken         Set           // our turn came while a call to the store was in flight
-	watchChanged  Set           // a watch began or ended during a lingering attempt
+	woken         Mask          // our turn came while a call to the store was in flight
+	watchChanged  Mask          // a watch began or ended during a lingering attempt
 	maxCounter    int64         // the highest counter that came with a turn
 	loneTurnAt    clock.Instant // when to act if the turns do not form a quorum
 	polledOthers  bool          // checkLoneTurn has polled the stores that gave no turn
@@ -255,7 +255,7 @@ func (l *Lease) pollQueues(now clock.Instant) {
 }
 
 // startTurn starts an attempt in the given stores, for a token above counter.
-func (l *Lease) startTurn(now clock.Instant, stores Set, counter int64) {
+func (l *Lease) startTurn(now clock.Instant, stores Mask, counter int64) {
 	w := l.queue
 	w.nextUp = 0
 	w.loneTurnAt = Never

@@ -122,7 +122,7 @@ type Request struct {
 	Limit        time.Duration // timeout of this call
 	LimitDerived bool          // Limit is not CallLimit, but derived from the time that the operation or lease has left
 	MaxTTL       time.Duration
-	Set          uint64 // fingerprint of members, strategy and MaxTTL
+	Set          Fingerprint // the client's set
 	Raise        RaiseRequest
 	Serve        *ServeRequest // for Serve; a pointer keeps other requests small
 	Wait         WaitKind      // for Acquire: what a rejection leaves in the store
@@ -146,6 +146,28 @@ type RaiseRequest struct {
 	Ceiling    int64  // if positive, the new base; otherwise the store rounds up from Step
 }
 
+// StartQuarantine returns the RaiseRequest that starts a quarantine instead of ending one. current is the
+// store's present quarantine, if it has one.
+func StartQuarantine(current string) RaiseRequest {
+	return RaiseRequest{Quarantine: current, Forgotten: true}
+}
+
+// ServeRequest is the body of a Serve request, which makes a store serve the sets To. The store rejects
+// it unless it serves exactly From, or To already.
+type ServeRequest struct {
+	From, To Fingerprints
+}
+
+// SetsResponse is a store's response to ReadSets, the query for the sets that it serves.
+type SetsResponse struct {
+	Responded bool
+	Sets      Fingerprints
+	// Retired reports that the store has a retirement record for the set that [SetChangeConfig.RetiredSet]
+	// names. A change writes that record when it has opened the new set. For a set that may be left
+	// over from the previous change, the record of another old store also counts.
+	Retired bool
+}
+
 // Response is a store's response to a Request.
 type Response struct {
 	Outcome        Outcome
@@ -156,7 +178,7 @@ type Response struct {
 	QuorumReleased bool          // for a release that must be retried: a quorum of the nested set has acknowledged it
 	Settled        bool          // for Acquire with Config.Composite: no request of a nested set may still arrive
 	Share          Share         // for Acquire, from a nested set
-	Retired        bool          // for ReadSets; see Member
+	Retired        bool          // for ReadSets; see SetsResponse
 	Token          int64         // the token of the owner's vote or, in a rejection, the key's counter
 	TTL            time.Duration // the vote's TTL, at least as long as requested
 	Readers        int           // number of readers that hold the key
@@ -165,9 +187,9 @@ type Response struct {
 	Server         string        // identifies the server
 	Reason         string        // for error messages
 	Step           StepReading
-	Sets           Sets  // for ReadSets and in a mismatch: the sets that the store serves
-	Ticket         int64 // the owner's rank in the queue, or one to use in the other stores
-	Rank           int   // number of waiters ahead of the owner
+	Sets           Fingerprints // for ReadSets and in a mismatch: the sets that the store serves
+	Ticket         int64        // the owner's rank in the queue, or one to use in the other stores
+	Rank           int          // number of waiters ahead of the owner
 }
 
 // StepReading is the body of a response to ReadStep. A step is the high-water mark of a store's

@@ -175,7 +175,7 @@ func (l *Lease) dropChanges() {
 
 // promotion remembers the reader's lease that a promotion started from.
 type promotion struct {
-	votes Set   // of the reader's lease
+	votes Mask  // of the reader's lease
 	token int64 // of the reader's lease
 }
 

@@ -1,5 +1,9 @@
 package core
 
+// This file decides which set a client should use during a membership change, from one reading of the sets
+// that the stores serve. A wrong choice of the old or the joint set only gets requests rejected. Using the new
+// set too early could give a lock two holders, so that choice needs proof that a [SetChange] has opened it.
+
 // Position is the place of a client or a lease in a membership change.
 type Position uint8
 
@@ -24,10 +28,10 @@ func (p Position) ForAcquisition() Position {
 type Location struct {
 	Position Position // where the client belongs; that of its current set unless Status is StatusServed
 	Status   LocationStatus
-	// Settled reports that no missing response could show a later position. At PositionOld, it
+	// Conclusive reports that no missing response could show a later position. At PositionOld, it
 	// therefore means that the change has not begun or was abandoned.
-	Settled bool
-	Done    bool // the client is on the new set, and the joint set is no longer served
+	Conclusive bool
+	Done       bool // the client is on the new set, and the joint set is no longer served
 }
 
 // LocationStatus reports whether a reading has determined a client's position.
@@ -41,12 +45,12 @@ const (
 	StatusUnrelated                       // the client's current set is not part of the change
 )
 
-// Locate decides where a client that uses the set current belongs. members holds the stores'
-// responses, indexed like the stores of cfg.
+// Locate decides where a client that uses the set current belongs. The responses are
+// indexed like the stores of cfg.
 //
 // Only a move to the new set needs proof, because empty stores accept any set. A client never
 // leaves the new set, because a change cannot be abandoned once that set is open.
-func Locate(cfg SetChangeConfig, current uint64, members []Member) Location {
+func Locate(cfg SetChangeConfig, current Fingerprint, responses []SetsResponse) Location {
 	var at Position
 	switch current {
 	case cfg.From:
@@ -58,51 +62,53 @@ func Locate(cfg SetChangeConfig, current uint64, members []Member) Location {
 	default:
 		return Location{Status: StatusUnrelated}
 	}
-	r := readingOf(cfg, members)
-	oldServed := cfg.Old.Met(r.old) && !r.oldRetired(cfg)
-	newServed := cfg.New.Met(r.new)
-	jointServed := cfg.metByBoth(r.joint)
-	open := r.silent | r.empty // these stores may accept any set
+	g := groupStores(cfg, responses)
+	oldServed := cfg.Old.Met(g.old) && !g.oldRetired(cfg)
+	newServed := cfg.New.Met(g.new)
+	jointServed := cfg.metByBoth(g.joint)
+	undecided := g.unresponsive | g.empty // these stores may accept any set
+	joinedExceptEmpty := g.joint&cfg.OldStores != 0 && cfg.metByBoth(g.joint|g.empty)
+	someSetMayBeServed := cfg.Old.Met(g.old|undecided) || cfg.metByBoth(g.old|g.joint|g.new|undecided) || cfg.New.Met(g.new|undecided)
 	switch {
-	case at == PositionNew, r.opened(cfg) && !oldServed, jointServed && !oldServed && cfg.Bugs.has(BugFollowEarly):
-		return Location{Position: PositionNew, Status: StatusServed, Settled: true, Done: !cfg.New.Met(r.joint | open)}
+	case at == PositionNew, g.opened(cfg) && !oldServed, jointServed && !oldServed && cfg.Bugs.has(BugFollowEarly):
+		return Location{Position: PositionNew, Status: StatusServed, Conclusive: true, Done: !cfg.New.Met(g.joint | undecided)}
 	case oldServed && newServed: // clients that know only one set have used empty stores
-		return Location{Position: at, Status: StatusMismatch, Settled: true}
+		return Location{Position: at, Status: StatusMismatch, Conclusive: true}
 	case oldServed && jointServed:
-		return Location{Position: PositionBridge, Status: StatusServed, Settled: true}
+		return Location{Position: PositionBridge, Status: StatusServed, Conclusive: true}
 	case oldServed:
-		return Location{Position: PositionOld, Status: StatusServed, Settled: !cfg.metByBoth(r.joint | r.silent)}
-	case r.joint&cfg.OldStores != 0 && cfg.metByBoth(r.joint|r.empty):
-		return Location{Position: PositionJoint, Status: StatusServed, Settled: true}
-	case cfg.Old.Met(r.old|open) || cfg.metByBoth(r.old|r.joint|r.new|open) || cfg.New.Met(r.new|open):
+		return Location{Position: PositionOld, Status: StatusServed, Conclusive: !cfg.metByBoth(g.joint | g.unresponsive)}
+	case joinedExceptEmpty:
+		return Location{Position: PositionJoint, Status: StatusServed, Conclusive: true}
+	case someSetMayBeServed:
 		return Location{Position: at, Status: StatusUnknown}
 	}
-	return Location{Position: at, Status: StatusMismatch, Settled: true}
+	return Location{Position: at, Status: StatusMismatch, Conclusive: true}
 }
 
-// reading groups the stores by their responses. A store that serves a set together with the joint
+// storeGroups groups the stores by their responses. A store that serves a set together with the joint
 // set of another change counts for that set, because the other change may have begun since.
-type reading struct {
-	old, joint, new Set // the stores that serve each set
-	empty, silent   Set // the stores that serve no set, and those that did not respond
-	recorded        Set // the stores that serve the new set and record that the old one is retired
+type storeGroups struct {
+	old, joint, new     Mask // the stores that serve each set
+	empty, unresponsive Mask // the stores that serve no set, and those that did not respond
+	recorded            Mask // the stores that serve the new set and record that the old one is retired
 }
 
-func readingOf(cfg SetChangeConfig, members []Member) (r reading) {
-	for i, m := range members {
-		add := func(stores *Set, condition bool) {
+func groupStores(cfg SetChangeConfig, responses []SetsResponse) (g storeGroups) {
+	for i, r := range responses {
+		add := func(stores *Mask, condition bool) {
 			if condition {
 				*stores = stores.With(i)
 			}
 		}
-		add(&r.silent, !m.Responded)
-		add(&r.empty, m.Responded && m.Sets.N == 0)
-		add(&r.old, m.Responded && m.Sets.Has(cfg.From))
-		add(&r.joint, m.Responded && m.Sets.Has(cfg.Joint))
-		add(&r.new, m.Responded && m.Sets.Has(cfg.To))
-		add(&r.recorded, m.Responded && m.Sets.Has(cfg.To) && m.Retired)
+		add(&g.unresponsive, !r.Responded)
+		add(&g.empty, r.Responded && r.Sets.IsEmpty())
+		add(&g.old, r.Responded && r.Sets.Has(cfg.From))
+		add(&g.joint, r.Responded && r.Sets.Has(cfg.Joint))
+		add(&g.new, r.Responded && r.Sets.Has(cfg.To))
+		add(&g.recorded, r.Responded && r.Sets.Has(cfg.To) && r.Retired)
 	}
-	return r
+	return g
 }
 
 // opened reports whether a [SetChange] has opened the new set, after waiting for old leases and
@@ -114,14 +120,14 @@ func readingOf(cfg SetChangeConfig, members []Member) (r reading) {
 //   - A quorum of the old stores has left the old set.
 //   - One of the stores has the record that a SetChange writes once the new set is open. This
 //     proof remains after the old stores have been shut down.
-func (r reading) opened(cfg SetChangeConfig) bool {
-	proven := cfg.New.Met(r.new&r.joint) || cfg.Old.Met((r.joint|r.new)&^r.old) || r.recorded != 0
-	return cfg.New.Met(r.new) && proven
+func (g storeGroups) opened(cfg SetChangeConfig) bool {
+	proven := cfg.New.Met(g.new&g.joint) || cfg.Old.Met((g.joint|g.new)&^g.old) || g.recorded != 0
+	return cfg.New.Met(g.new) && proven
 }
 
 // oldRetired reports whether a quorum of the new set records that the old one is retired. Stores that
 // still serve the old set have then missed the change or lost their data.
-func (r reading) oldRetired(cfg SetChangeConfig) bool { return cfg.New.Met(r.recorded) }
+func (g storeGroups) oldRetired(cfg SetChangeConfig) bool { return cfg.New.Met(g.recorded) }
 
 // Follower tracks the position of a client. It starts at Position.
 type Follower struct {
@@ -130,7 +136,7 @@ type Follower struct {
 }
 
 // Locate is [Locate] for the follower's current set.
-func (f Follower) Locate(cfg SetChangeConfig, members []Member) Location {
+func (f Follower) Locate(cfg SetChangeConfig, responses []SetsResponse) Location {
 	current := cfg.Joint
 	switch f.Position {
 	case PositionOld:
@@ -138,7 +144,7 @@ func (f Follower) Locate(cfg SetChangeConfig, members []Member) Location {
 	case PositionNew:
 		current = cfg.To
 	}
-	return Locate(cfg, current, members)
+	return Locate(cfg, current, responses)
 }
 
 // Observe moves the follower to a location. It ignores inconclusive readings.

@@ -147,7 +147,7 @@ func (q *Quorum) Yield(now clock.Instant) {
 // all clients query first, as long as those stores work. Every other quorum overlaps that one, so
 // a free lock always yields at least one turn, after which checkLoneTurn joins the other queues.
 func (q *Quorum) skipsQueue(i int) bool {
-	var first Set
+	var first Mask
 	for n := 0; !q.cfg.Rule.Met(first); n++ {
 		j := q.identity.Ranking.At(n)
 		m := &q.members[j]
@@ -182,7 +182,7 @@ func (q *Quorum) PollQueue(now clock.Instant, i int) {
 // RequestReady requests votes from the stores where it is our turn, or is about to be. counter is the highest counter
 // that they reported. Requesting a token above it makes them all grant the same token, which then
 // needs no confirmation.
-func (q *Quorum) RequestReady(now clock.Instant, ready Set, counter int64) {
+func (q *Quorum) RequestReady(now clock.Instant, ready Mask, counter int64) {
 	q.phase = PhaseAcquiring
 	q.failure = FailureNone
 	q.turnsOnly = true
@@ -230,7 +230,7 @@ func (q *Quorum) staysQueued() bool {
 
 // rejectedByFirst reports whether the first store to respond to the first attempt queued the lease.
 // All clients use the same order, so querying the other stores would be pointless.
-func (q *Quorum) rejectedByFirst(votes Set) bool {
+func (q *Quorum) rejectedByFirst(votes Mask) bool {
 	firstAttempt := q.attempt == 1 && !q.turnsOnly
 	if !q.cfg.Queues || !firstAttempt || q.order() >= AllAtOnce {
 		return false
@@ -240,7 +240,7 @@ func (q *Quorum) rejectedByFirst(votes Set) bool {
 
 // overdue returns the stores whose call has timed out but has not returned. If a store ignores its
 // context, the call may never return.
-func (q *Quorum) overdue() Set {
+func (q *Quorum) overdue() Mask {
 	return q.membersWhere((*member).overdue)
 }
 

@@ -23,7 +23,7 @@ type Config struct {
 	ReleaseLimit   time.Duration // timeout of a release, including retries
 	DriftPPM       int64         // maximum difference between clock rates, in parts per million
 	DriftFixed     time.Duration
-	Doubles        Set     // stores whose client may deliver a request twice
+	Doubles        Mask    // stores whose client may deliver a request twice
 	Nested         bool    // this set is a member of another, whose lease rolls back and repairs
 	Composite      bool    // some member is a nested set, whose requests may arrive late
 	Queues         bool    // every store keeps a queue, and waiters use it
@@ -88,9 +88,9 @@ type Quorum struct {
 	scratch           *Scratch // nil between events if a driver lends it
 	seq               uint32   // of the last call
 	attempt           uint32   // the number of the last attempt, from 1
-	unhealthy         Set      // from [Latency]
-	probeDue          Set      // from [Latency]
-	blocking          Set      // stores that reported another holder, if that ended the last attempt
+	unhealthy         Mask     // from [Latency]
+	probeDue          Mask     // from [Latency]
+	blocking          Mask     // stores that reported another holder, if that ended the last attempt
 	phase             Phase
 	failure           Failure
 	mode              Mode
@@ -124,8 +124,8 @@ type Quorum struct {
 	roundMargin time.Duration // of the lease, when its last renewal began; see extendLimit
 	ttl         time.Duration // last confirmed TTL, or initially the requested one
 	round       round
-	heldVotes   Set        // the votes of the lease when it was released
-	goneVotes   Set        // stores that reported no vote in response to the first release
+	heldVotes   Mask       // the votes of the lease when it was released
+	goneVotes   Mask       // stores that reported no vote in response to the first release
 	promotion   *promotion // nil unless a promotion is in progress
 	entry       queueEntry // queue parameters for requests
 }

@@ -17,7 +17,7 @@ func RankingOf(order ...int) Ranking {
 func (r Ranking) At(n int) int { return int(r >> (4 * n) & 15) }
 
 // before returns the members that precede member i.
-func (r Ranking) before(i int) (s Set) {
+func (r Ranking) before(i int) (s Mask) {
 	for n := 0; r.At(n) != i; n++ {
 		s = s.With(r.At(n))
 	}

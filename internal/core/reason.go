@@ -71,7 +71,7 @@ func (q *Quorum) failAsContended(now clock.Instant) {
 		return
 	}
 	q.concede(now)
-	for _, stores := range [...]Set{suspect & q.blocking, suspect} { // see nextToRequest
+	for _, stores := range [...]Mask{suspect & q.blocking, suspect} { // see nextToRequest
 		for n := range q.members {
 			due := q.timely() &^ q.membersWhere(func(m *member) bool { return m.failing })
 			if q.Votes() == 0 && q.cfg.Rule.Met(q.mayGrant()&^suspect|due) {
@@ -87,7 +87,7 @@ func (q *Quorum) failAsContended(now clock.Instant) {
 // suspectStores returns the stores that cannot be presumed to work. A waiter in a queue suspects only the
 // stores whose previous call failed, since its polls correct the result. So does an order without an arbiter,
 // in which a loser's further requests could take the winner's votes. Other attempts presume nothing.
-func (q *Quorum) suspectStores() (stores Set) {
+func (q *Quorum) suspectStores() (stores Mask) {
 	for i := range q.members {
 		m := &q.members[i]
 		unproven := m.hedgeDelay > 0 && q.arbitrated() && !q.cfg.Queues

@@ -69,7 +69,7 @@ type Recovery struct {
 	calls     []Call
 	seq       uint32
 	wakeAt    clock.Instant
-	responded Set // responded in this stage, or timed out
+	responded Mask // responded in this stage, or timed out
 
 	// What the store itself reported.
 	quarantined bool
@@ -79,23 +79,23 @@ type Recovery struct {
 	usesCeiling bool          // it can be raised to an exact ceiling, instead of to the end of a step
 
 	// What all stores reported since the last Start.
-	read       Set   // reported their step
-	voting     Set   // reported that they are not in quarantine
-	unused     Set   // reported that they are in quarantine and unused
-	elapsed    Set   // reported that their quarantine period has elapsed
-	mismatched Set   // reported a configuration mismatch
+	read       Mask  // reported their step
+	voting     Mask  // reported that they are not in quarantine
+	unused     Mask  // reported that they are in quarantine and unused
+	elapsed    Mask  // reported that their quarantine period has elapsed
+	mismatched Mask  // reported a configuration mismatch
 	step       int64 // the highest step
 
 	// What is kept when Start runs again.
 	quarantines [MaxMembers]string // the quarantine that each store reported
-	scanned     Set                // their counters need no further scan during this quarantine
+	scanned     Mask               // their counters need no further scan during this quarantine
 	ceiling     int64              // above the tokens of every store that was read during this quarantine
 	recheck     time.Duration      // the last pause of RecoveryRechecking
 	stuck       bool
 	stuckSince  clock.Instant
 
 	// The latest raise.
-	raised        Set // the stores that were sent it, except those where it failed
+	raised        Mask // the stores that were sent it, except those where it failed
 	withoutQuorum bool
 }
 
@@ -226,7 +226,7 @@ func (rc *Recovery) readOthers(now clock.Instant, own Response) {
 		// itself still has stay in force, so they need no scan.
 		rc.stuck = false
 		rc.ceiling = 0
-		rc.scanned = Set(0).With(rc.cfg.Store)
+		rc.scanned = Mask(0).With(rc.cfg.Store)
 	}
 	rc.overdue, rc.usesCeiling = own.Step.Overdue, own.Step.Clock > 0
 	rc.startStage(now, RecoveryReading)
@@ -315,7 +315,7 @@ func (rc *Recovery) decide(now clock.Instant) {
 	allResponded := rc.responded == Full(rule.N())
 	silent := Full(rule.N()).Without(rc.cfg.Store) &^ rc.read
 	mayVote := rc.voting | silent
-	stores, req := Set(0).With(rc.cfg.Store), RaiseRequest{Step: rc.step}
+	stores, req := Mask(0).With(rc.cfg.Store), RaiseRequest{Step: rc.step}
 	switch {
 	case rule.Met(rc.voting):
 		// The usual case: a quorum of the others has been read.
@@ -351,7 +351,7 @@ func (rc *Recovery) decide(now clock.Instant) {
 }
 
 // raise ends the quarantines that the given stores reported.
-func (rc *Recovery) raise(now clock.Instant, stores Set, req RaiseRequest) {
+func (rc *Recovery) raise(now clock.Instant, stores Mask, req RaiseRequest) {
 	rc.startStage(now, RecoveryRaising)
 	rc.raised = stores
 	for i := range rc.cfg.Rule.N() {

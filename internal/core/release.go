@@ -125,7 +125,7 @@ func (q *Quorum) LostBeforeRelease() bool {
 // ReleaseState is the progress of a release or a rollback.
 type ReleaseState struct {
 	// Responded holds the stores that responded or have no state for this owner.
-	Responded Set
+	Responded Mask
 	// Decided means that the caller of Release can stop waiting: every store has responded or failed
 	// once, or a quorum has responded and only unhealthy or slow stores remain.
 	Decided bool
@@ -135,7 +135,7 @@ type ReleaseState struct {
 
 // ReleaseState returns the progress of the release.
 func (q *Quorum) ReleaseState() ReleaseState {
-	var responded, open, late Set
+	var responded, open, late Mask
 	quiet := true
 	for i := range q.members {
 		m := &q.members[i]
@@ -168,6 +168,6 @@ func (m *member) needsNoRelease() bool {
 }
 
 // Unreleased returns the stores that could not be released within ReleaseLimit.
-func (q *Quorum) Unreleased() Set {
+func (q *Quorum) Unreleased() Mask {
 	return q.membersWhere(func(m *member) bool { return m.mayHold() && !m.releaseDue && m.releaseFailed })
 }

@@ -6,6 +6,13 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// This file transfers a held lease to another process. The first process detaches the lease, which leaves its
+// votes in the stores. The second resumes it by extending those votes, with the same owner and token.
+//
+// That extension succeeds only for votes with exactly the lease's token. A holder sometimes gives its votes a
+// higher one, so that it can add a vote in a store whose counter has passed its token (see Quorum.raise). This
+// file therefore also decides whether a lease can be resumed at present, and on which set.
+
 // Resume takes over a lease that another process gave up with Detach. As in a renewal, it sends
 // every store an Extend for exactly that owner and token. The lock is held once a quorum has
 // extended it, regardless of the other process's view.
@@ -18,6 +25,7 @@ func (l *Lease) Resume(now clock.Instant, attempt uint32, token int64) {
 	l.settle(now)
 }
 
+// settleResume starts the hold or fails the lease, once the round of Resume has a result.
 func (l *Lease) settleResume(now clock.Instant) {
 	active, won := l.q.RoundState()
 	switch {
@@ -59,24 +67,25 @@ func (l *Lease) Detach(now clock.Instant) {
 // different attempts of the owner.
 func (l *Lease) ChangingMode() bool { return l.requests != nil && len(l.requests.changes) > 0 }
 
-// Raised reports whether another process could not resume the lease on its current set. Resume needs a
-// quorum of votes with the lease's token, and Quorum.raise may have given too many of them a higher one.
-// A later round gives them a common token again.
-func (l *Lease) Raised() bool {
-	return l.q.raisedVotes() != 0 && !l.cfg.Rule.Met(l.q.resumableVotes())
+// Unresumable reports whether so many votes have a higher token than the lease that another process could not
+// resume it on its current set. A later round gives the votes a common token again.
+func (l *Lease) Unresumable() bool {
+	return l.q.votesAboveToken() != 0 && !l.cfg.Rule.Met(l.q.resumableVotes())
 }
 
 // ResumableOnOldSet reports whether a lease that a membership change has moved to the joint set could
-// still be resumed on the old set; see follow.go.
+// still be resumed on the old set. The stores must still serve that set, and an old quorum must have the lease's token.
 func (l *Lease) ResumableOnOldSet() bool {
-	return l.q.position == PositionJoint && l.target == PositionBridge && l.cfg.Bridge.Old.Met(l.q.resumableVotes())
+	onJointSet := l.q.position == PositionJoint
+	oldSetStillServed := l.target == PositionBridge // the client's position while the stores serve both sets
+	return onJointSet && oldSetStillServed && l.cfg.Bridge.Old.Met(l.q.resumableVotes())
 }
 
 // resumableVotes returns the votes that Resume could confirm.
-func (q *Quorum) resumableVotes() Set { return q.Votes() &^ q.raisedVotes() }
+func (q *Quorum) resumableVotes() Mask { return q.Votes() &^ q.votesAboveToken() }
 
-// raisedVotes returns the votes that have a higher token than the lease, or are about to get one.
-func (q *Quorum) raisedVotes() Set {
+// votesAboveToken returns the votes that have a higher token than the lease, or are about to get one.
+func (q *Quorum) votesAboveToken() Mask {
 	return q.membersWhere(func(m *member) bool {
 		raising := m.want == wantRaise || (m.busy && m.call.floor > q.maxToken)
 		return m.vote == granted && (m.token > q.maxToken || raising)

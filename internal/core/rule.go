@@ -2,29 +2,29 @@ package core
 
 import "math/bits"
 
-// Set is a set of members, one bit for each.
-type Set uint32
+// Mask selects some members of a set of stores. Bit i stands for member i.
+type Mask uint32
 
 // MaxMembers is the largest number of members of a set. The table of a [Rule] has an entry
 // for each of their subsets: 8 KiB for 16 members. Larger sets can be nested.
 const MaxMembers = 16
 
-// Full returns the set of the first n members.
-func Full(n int) Set { return Set(1)<<n - 1 }
+// Full returns the mask of the first n members.
+func Full(n int) Mask { return Mask(1)<<n - 1 }
 
 // Has reports whether member i is in s.
-func (s Set) Has(i int) bool { return s>>i&1 == 1 }
+func (s Mask) Has(i int) bool { return s>>i&1 == 1 }
 
 // With returns s with member i added.
-func (s Set) With(i int) Set { return s | 1<<i }
+func (s Mask) With(i int) Mask { return s | 1<<i }
 
 // Without returns s with member i removed.
-func (s Set) Without(i int) Set { return s &^ (1 << i) }
+func (s Mask) Without(i int) Mask { return s &^ (1 << i) }
 
 // Len returns the number of members in s.
-func (s Set) Len() int { return bits.OnesCount32(uint32(s)) }
+func (s Mask) Len() int { return bits.OnesCount32(uint32(s)) }
 
-// Rule is a strategy as a lookup table that records which sets of votes are quorums. The table is
+// Rule is a strategy as a lookup table that records which combinations of votes are quorums. The table is
 // built once, when stores are combined. The user's strategy is not called again, so it cannot
 // panic, block or change its result while a lock is held.
 type Rule struct {
@@ -35,15 +35,15 @@ type Rule struct {
 }
 
 // Tabulate returns the Rule that met defines for n members.
-func Tabulate(n int, met func(Set) bool) *Rule {
+func Tabulate(n int, met func(Mask) bool) *Rule {
 	r := &Rule{n: n, met: make([]uint64, (1<<n+63)/64)}
-	for s := Set(0); s <= Full(n); s++ {
+	for s := Mask(0); s <= Full(n); s++ {
 		if met(s) {
 			r.met[s/64] |= 1 << (s % 64)
 		}
 	}
 	r.need, r.counts = n+1, true
-	for s := Set(0); s <= Full(n); s++ {
+	for s := Mask(0); s <= Full(n); s++ {
 		if r.Met(s) {
 			r.need = min(r.need, s.Len())
 		}
@@ -54,19 +54,19 @@ func Tabulate(n int, met func(Set) bool) *Rule {
 
 // Majority returns the Rule that needs more than half of n members.
 func Majority(n int) *Rule {
-	return Tabulate(n, func(s Set) bool { return s.Len() > n/2 })
+	return Tabulate(n, func(s Mask) bool { return s.Len() > n/2 })
 }
 
 // N returns the number of members.
 func (r *Rule) N() int { return r.n }
 
 // Met reports whether the votes in s are a quorum.
-func (r *Rule) Met(s Set) bool { return r.met[s/64]>>(s%64)&1 == 1 }
+func (r *Rule) Met(s Mask) bool { return r.met[s/64]>>(s%64)&1 == 1 }
 
 // Split returns two disjoint quorums, if any exist. Such a rule would let two owners hold a key
 // concurrently, with unordered tokens.
-func (r *Rule) Split() (a, b Set, ok bool) {
-	for s := Set(0); s <= Full(r.n); s++ {
+func (r *Rule) Split() (a, b Mask, ok bool) {
+	for s := Mask(0); s <= Full(r.n); s++ {
 		if rest := Full(r.n) &^ s; r.Met(s) && r.Met(rest) {
 			return s, rest, true
 		}
@@ -76,8 +76,8 @@ func (r *Rule) Split() (a, b Set, ok bool) {
 
 // NonMonotonic returns a quorum and a superset of it that is not a quorum, if any exist. Strategies
 // must be monotonic: an additional vote must never cause a lock to be lost.
-func (r *Rule) NonMonotonic() (small, large Set, ok bool) {
-	for s := Set(0); s <= Full(r.n); s++ {
+func (r *Rule) NonMonotonic() (small, large Mask, ok bool) {
+	for s := Mask(0); s <= Full(r.n); s++ {
 		if !r.Met(s) {
 			continue
 		}

@@ -29,7 +29,7 @@ func TestHalfOfTheStoresIsNotAQuorum(t *testing.T) {
 			t.Run(fmt.Sprintf("%d of %d", grants, n), func(t *testing.T) {
 				q := core.NewQuorum(config(n, 0))
 				q.Begin(0)
-				var released core.Set
+				var released core.Mask
 				for calls := q.Calls(); len(calls) > 0; calls = q.Calls() {
 					for _, c := range calls {
 						switch {
@@ -57,21 +57,21 @@ func TestHalfOfTheStoresIsNotAQuorum(t *testing.T) {
 }
 
 func TestSplitFindsDisjointQuorums(t *testing.T) {
-	atLeast := func(k int) func(core.Set) bool { return func(s core.Set) bool { return s.Len() >= k } }
+	atLeast := func(k int) func(core.Mask) bool { return func(s core.Mask) bool { return s.Len() >= k } }
 	for _, tc := range []struct {
 		name string
 		n    int
-		met  func(core.Set) bool
+		met  func(core.Mask) bool
 		bad  bool
 	}{
 		{"majority of 4", 4, atLeast(3), false},
 		{"2 of 4", 4, atLeast(2), true},
 		{"1 of 2", 2, atLeast(1), true},
 		{"all of 2", 2, atLeast(2), false},
-		{"the first of 3 alone", 3, func(s core.Set) bool { return s.Has(0) }, false},
-		{"a grid, any row", 4, func(s core.Set) bool { return s&3 == 3 || s&12 == 12 }, true},
-		{"a grid, a row and a column", 4, func(s core.Set) bool { return (s&3 == 3 || s&12 == 12) && (s&5 == 5 || s&10 == 10) }, false},
-		{"none", 3, func(core.Set) bool { return false }, false},
+		{"the first of 3 alone", 3, func(s core.Mask) bool { return s.Has(0) }, false},
+		{"a grid, any row", 4, func(s core.Mask) bool { return s&3 == 3 || s&12 == 12 }, true},
+		{"a grid, a row and a column", 4, func(s core.Mask) bool { return (s&3 == 3 || s&12 == 12) && (s&5 == 5 || s&10 == 10) }, false},
+		{"none", 3, func(core.Mask) bool { return false }, false},
 	} {
 		r := core.Tabulate(tc.n, tc.met)
 		a, b, bad := r.Split()
@@ -87,13 +87,13 @@ func TestSplitFindsDisjointQuorums(t *testing.T) {
 func TestShrinksFindsNonMonotonicRules(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		met  func(core.Set) bool
+		met  func(core.Mask) bool
 		bad  bool
 	}{
-		{"majority", func(s core.Set) bool { return s.Len() > 2 }, false},
-		{"an odd number", func(s core.Set) bool { return s.Len()%2 == 1 }, true},
-		{"not the last", func(s core.Set) bool { return !s.Has(4) }, true},
-		{"always", func(core.Set) bool { return true }, false},
+		{"majority", func(s core.Mask) bool { return s.Len() > 2 }, false},
+		{"an odd number", func(s core.Mask) bool { return s.Len()%2 == 1 }, true},
+		{"not the last", func(s core.Mask) bool { return !s.Has(4) }, true},
+		{"always", func(core.Mask) bool { return true }, false},
 	} {
 		small, large, bad := core.Tabulate(5, tc.met).NonMonotonic()
 		if bad != tc.bad {

@@ -195,7 +195,7 @@ type scope struct {
 	modes    []core.Mode // one per client
 	counters [nodes]int64
 	attempts [maxClients]uint32 // per client; 0 means 1
-	faulty   core.Set           // the clients whose calls may fail; empty means all
+	faulty   core.Mask          // the clients whose calls may fail; empty means all
 	left     budget
 	// earlyExpiry lets a vote expire at any point. Otherwise it cannot expire before its client's
 	// clock reaches the TTL.
@@ -243,7 +243,7 @@ func (sc *scope) start() *state {
 				TTL: leaseTTL, MaxTTL: leaseTTL, Owner: core.Owner{ID: core.ID{byte(i + 1)}},
 			},
 			AttemptTimeout: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * limit, Bugs: sc.bugs,
-			Doubles: map[bool]core.Set{true: core.Full(nodes)}[sc.left.Duplicate > 0],
+			Doubles: map[bool]core.Mask{true: core.Full(nodes)}[sc.left.Duplicate > 0],
 		})
 		st.clients[i].rehash()
 	}

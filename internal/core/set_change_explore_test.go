@@ -43,7 +43,7 @@ type searchStep struct {
 type changeEvent struct {
 	what    string
 	subject int
-	stores  core.Set
+	stores  core.Mask
 }
 
 // searchChange visits every state of a scope, or stops at the first unsafe one.
@@ -80,7 +80,7 @@ func (s *changeSearch) visit(w *changeWorld, e changeEvent) {
 			s.violation = &searchStep{s.parent, e}
 		}
 	case stateSafe:
-		sum := s.hasher.sum(w, [2]core.Set{s.old, s.new})
+		sum := s.hasher.sum(w, [2]core.Mask{s.old, s.new})
 		if _, seen := s.seen[sum]; !seen {
 			s.seen[sum] = struct{}{}
 			s.frontier = append(s.frontier, searchNode{w, &searchStep{s.parent, e}})
@@ -137,7 +137,7 @@ func (s *changeSearch) expand(w *changeWorld, visit visitFunc) {
 		next := *w
 		next.delayed = without(w.delayed, n)
 		next.stores[call.Store].Apply(call.Req, w.time())
-		visit(&next, changeEvent{"deliver delayed request", n, core.Set(0).With(call.Store)})
+		visit(&next, changeEvent{"deliver delayed request", n, core.Mask(0).With(call.Store)})
 	}
 	for i := range s.n() {
 		s.loseData(w, i, visit)
@@ -213,7 +213,7 @@ func (w *changeWorld) withCommand(n int) (*changeWorld, *command) {
 func (s *changeSearch) stopCommand(w *changeWorld, n int, visit visitFunc) {
 	c := w.commands[n]
 	unsent := c.calls[len(c.responses):]
-	var updated core.Set
+	var updated core.Mask
 	for _, call := range unsent {
 		if call.Req.Verb == core.Serve && !c.suspended && !c.cutOff.Has(call.Store) {
 			updated = updated.With(call.Store)
@@ -241,7 +241,7 @@ func (s *changeSearch) continueCommand(w *changeWorld, n int, visit visitFunc) {
 	unsent := c.calls[len(c.responses):]
 	for _, call := range unsent {
 		if s.mayInject(w, withDelay) && !c.cutOff.Has(call.Store) {
-			late := core.Set(0).With(call.Store)
+			late := core.Mask(0).With(call.Store)
 			next := w.afterTask(n, late)
 			if next.spent.faults++; call.Req.Verb == core.Serve { // other requests do not change which sets are served
 				next.delayed = append(slices.Clip(w.delayed), call)
@@ -253,7 +253,7 @@ func (s *changeSearch) continueCommand(w *changeWorld, n int, visit visitFunc) {
 		next, suspended := w.withCommand(n)
 		next.spent.faults++
 		suspended.suspended = true
-		var executed core.Set
+		var executed core.Mask
 		for _, call := range unsent[:sent] {
 			suspended.responses, executed = append(slices.Clip(suspended.responses), next.send(c, call.Store, call.Req)), executed.With(call.Store)
 		}
@@ -263,7 +263,7 @@ func (s *changeSearch) continueCommand(w *changeWorld, n int, visit visitFunc) {
 
 // afterTask returns the state after the current task of the nth command. Its calls to the late stores fail
 // without being executed.
-func (w *changeWorld) afterTask(n int, late core.Set) *changeWorld {
+func (w *changeWorld) afterTask(n int, late core.Mask) *changeWorld {
 	next, c := w.withCommand(n)
 	c.machine = c.machine.Clone()
 	if work, _ := c.machine.Work(); work != core.WorkNone {
@@ -289,7 +289,7 @@ func (w *changeWorld) afterTask(n int, late core.Set) *changeWorld {
 // loseData erases a store, or lets a client of any set be the first to use an erased store. A store that is
 // a quorum by itself keeps its data, as assumption A13 requires.
 func (s *changeSearch) loseData(w *changeWorld, store int, visit visitFunc) {
-	alone := core.Set(0).With(store)
+	alone := core.Mask(0).With(store)
 	if w.stores[store].Record.Standing != model.Missing {
 		if s.mayInject(w, withLoss) && !s.rules[0].Met(alone) && !s.rules[1].Met(alone) {
 			next := *w

@@ -32,11 +32,11 @@ func (n *Nonces) rename(s stamp) stamp {
 }
 
 // Rename replaces the nonce in sets with its number.
-func (n *Nonces) Rename(sets Sets) Sets {
+func (n *Nonces) Rename(sets Fingerprints) Fingerprints {
 	if sets.stamp() == 0 {
 		return sets
 	}
-	return stamped(sets.Of[0], n.rename(sets.stamp())) // the joint sets of tests are smaller than their markers
+	return withStamp(sets.Of[0], n.rename(sets.stamp())) // the joint sets of tests are smaller than their derived fingerprints
 }
 
 // WriteState hashes the state of a change, apart from its configuration. Times become ages of at most MaxTTL.
@@ -52,14 +52,14 @@ func (c *SetChange) WriteState(h *maphash.Hash, now clock.Instant, nonces *Nonce
 	}
 	p := c.planner
 	raising := c.task == taskReadSteps || c.task == taskRaise
-	var readTooEarly Set
+	var readTooEarly Mask
 	for i := range c.cfg.Old.N() {
 		p.sets[i] = nonces.Rename(p.sets[i])
 		o := &p.wait.observed[i]
 		if o.first.Committed() {
 			o.first = nonces.Rename(o.first)
 		} else {
-			o.first = Sets{N: min(o.first.N, 1)}
+			o.first = Fingerprints{N: min(o.first.N, 1)}
 		}
 		if !p.wait.joined.Has(i) {
 			*o = observation{first: o.first}
@@ -71,7 +71,7 @@ func (c *SetChange) WriteState(h *maphash.Hash, now clock.Instant, nonces *Nonce
 		o.since, o.after, o.nonce = age(o.since, true), age(o.after, o.nonce == 0), nonces.rename(o.nonce)
 	}
 	p.began, p.mayOpenAt = age(p.began, c.task == taskSurvey), age(p.mayOpenAt, p.mayOpen)
-	p.wait.updateAt = age(p.wait.updateAt, c.task == taskMove || p.wait.applied != 0)
+	p.wait.updateAt = age(p.wait.updateAt, c.task == taskUpdate || p.wait.applied != 0)
 	p.cfg, p.nonce, p.wait.steady, p.tokens.readAt, p.tokens.oldStep, p.tokens.ceiling = nil, 0, 0, 0, 0, 0
 	if !raising {
 		p.tokens.responded, p.tokens.oldVoting, p.tokens.voting = 0, 0, 0

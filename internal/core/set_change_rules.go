@@ -40,9 +40,9 @@ package core
 //     proceeds only if every old store responds and none has committed.
 //     (mayHideOpening; BugAbandonIgnoresLoss)
 //  8. After data loss, an old store that serves only the new set may be the last evidence that the change
-//     was complete. Unless the old set has a quorum, a run moves such a store back only after the other
-//     old stores have committed, and commits it too. (decideOpening, moveStores; BugCompletionErased)
-//  9. A store is moved back only if two surveys show that it serves the new set too early. The first may
+//     was complete. Unless the old set has a quorum, a run reverts such a store only after the other
+//     old stores have committed, and commits it too. (decideOpening, updateToStage; BugCompletionErased)
+//  9. A store is reverted to the joint set only if two surveys show that it serves the new set too early. The first may
 //     have read it after a concurrent run had finished. This rule protects availability.
 //     (decideOpening; BugNoSecondSurvey)
 //
@@ -55,7 +55,7 @@ package core
 //  10. An old store that has left the old set gets a stamp before that set is restored.
 //     (restore; BugRestoreWithoutStamp)
 //  11. A store is opened only if it has committed, and already had its stamp before the survey that
-//     permits the opening. (moveStores; BugOpenWithoutStamp)
+//     permits the opening. (updateToStage; BugOpenWithoutStamp)
 //  12. A commit that is older than the run gets a new nonce before it counts. An abandon may have seen
 //     it, and the request that undoes it may still arrive. (inheritedCommits; BugInheritedCommitCounts)
 //
@@ -70,7 +70,7 @@ package core
 //  14. The permission to open the new set expires unless a recent survey supports it.
 //     (decideOpening; BugPermissionKept)
 //
-// A sharded store reports only its first shard, which a delayed request may have moved alone. Only an
+// A sharded store reports only its first shard, which a delayed request may have updated alone. Only an
 // update proves that all shards are at the reported stage:
 //
 //  15. The wait for a store without a stamp starts with a recent update by this run.

@@ -117,19 +117,19 @@ func (s changeScope) has(f changeFeatures) bool { return s.features&f != 0 }
 
 // Each script shows what one rule of a change achieves, and must fail if the rule is omitted.
 func TestEachChangeRuleHasAnEffect(t *testing.T) {
-	stamp := func(bits uint64) core.Sets { return core.SetsOf(joint, joint^0x55555555<<32^bits) } // odd ones are committed
-	joining, joined, opened, done := core.SetsOf(from, joint), core.SetsOf(joint), core.SetsOf(joint, to), core.SetsOf(to)
+	stamp := func(bits uint64) core.Fingerprints { return core.FingerprintsOf(joint, joint^0x55555555<<32^bits) } // odd ones are committed
+	joining, joined, opened, done := core.FingerprintsOf(from, joint), core.FingerprintsOf(joint), core.FingerprintsOf(joint, to), core.FingerprintsOf(to)
 	for name, c := range map[string]struct {
 		bug    core.ChangeBugs
 		until  core.ChangeStage
-		stores core.Sets
+		stores core.Fingerprints
 		holds  func(*ruleScript) bool
 	}{
 		"an abandon refuses a committed change": {core.BugAbandonIgnoresCommits, core.ChangeOld, stamp(3), func(s *ruleScript) bool {
 			return s.runUntil(s.Settled) && s.Failed()
 		}},
 		"an abandon waits for every old store if data loss may hide the opening": {core.BugAbandonIgnoresLoss, core.ChangeOld, joined, func(s *ruleScript) bool {
-			s.down, s.sets[3], s.sets[4] = 1<<2, core.Sets{}, core.Sets{}
+			s.down, s.sets[3], s.sets[4] = 1<<2, core.Fingerprints{}, core.Fingerprints{}
 			return !s.runUntil(func() bool { return s.updated != 0 })
 		}},
 		"an inherited commit is renewed before the opening": {core.BugInheritedCommitCounts, core.ChangeDone, stamp(3), func(s *ruleScript) bool {
@@ -173,7 +173,7 @@ func TestEachChangeRuleHasAnEffect(t *testing.T) {
 			return s.waitsForLeases()
 		}},
 		"an outdated store is readmitted": {core.BugNoReadmission, core.ChangeDone, opened, func(s *ruleScript) bool {
-			s.sets[5] = core.SetsOf(from)
+			s.sets[5] = core.FingerprintsOf(from)
 			s.nextSets(5)
 			return s.work[core.WorkReadmit] == 1
 		}},
@@ -182,7 +182,7 @@ func TestEachChangeRuleHasAnEffect(t *testing.T) {
 			return s.nextSets(0) != joined && s.now == 0
 		}},
 		"a completed change cannot be abandoned after data loss and an interrupted run": {core.BugCompletionErased, core.ChangeDone, done, func(s *ruleScript) bool {
-			s.sets = [6]core.Sets{{}, done, joined, done, {}, joined} // 0 and 4 lost their data; 2 and 5 missed the commit
+			s.sets = [6]core.Fingerprints{{}, done, joined, done, {}, joined} // 0 and 4 lost their data; 2 and 5 missed the commit
 			s.nextSets(1)
 			s.start(core.ChangeOld)
 			return s.runUntil(s.Settled) && s.Failed()
@@ -217,16 +217,16 @@ type ruleScript struct {
 	*core.SetChange
 	bugs     core.ChangeBugs
 	now      clock.Instant
-	sets     [6]core.Sets
-	down     core.Set
-	readOnly core.Set // stores whose updates fail
-	rejects  core.Set // stores that reject their next update, as if their shards disagreed
-	updated  core.Set // stores that have applied an update
+	sets     [6]core.Fingerprints
+	down     core.Mask
+	readOnly core.Mask // stores whose updates fail
+	rejects  core.Mask // stores that reject their next update, as if their shards disagreed
+	updated  core.Mask // stores that have applied an update
 	work     map[core.ChangeWork]int
 }
 
-func (s *ruleScript) setAll(sets core.Sets) {
-	s.sets = [6]core.Sets(slices.Repeat([]core.Sets{sets}, 6))
+func (s *ruleScript) setAll(sets core.Fingerprints) {
+	s.sets = [6]core.Fingerprints(slices.Repeat([]core.Fingerprints{sets}, 6))
 }
 
 func (s *ruleScript) start(until core.ChangeStage) {
@@ -243,7 +243,7 @@ func (s *ruleScript) step() {
 		s.work[work]++
 		for i := range s.sets {
 			if work == core.WorkReadmit && stores.Has(i) {
-				s.sets[i] = core.SetsOf(joint)
+				s.sets[i] = core.FingerprintsOf(joint)
 			}
 		}
 		s.WorkDone(s.now, stores)
@@ -282,7 +282,7 @@ func (s *ruleScript) runUntil(condition func() bool) bool {
 }
 
 // nextSets runs the change until a store serves other sets, and returns them.
-func (s *ruleScript) nextSets(store int) core.Sets {
+func (s *ruleScript) nextSets(store int) core.Fingerprints {
 	before := s.sets[store]
 	s.runUntil(func() bool { return s.sets[store] != before })
 	return s.sets[store]

@@ -2,63 +2,67 @@ package core
 
 import "github.com/quorumlock/quorum/clock"
 
+// This file interprets one survey, in which a run asks every store which sets it serves. It maps each response to
+// a stage, and decides what to do about foreign stores, whose sets do not belong to this change. Decisions that
+// need earlier surveys are in set_change_plan.go.
+
 // survey is one reading of the sets that the stores serve. Conclusions that need no history are its methods.
 type survey struct {
-	cfg     *SetChangeConfig
-	began   clock.Instant
-	nonce   stamp                   // for new stamps; no earlier task or run has used it
-	sets    [MaxMembers]Sets        // the last response of each store
-	stages  [MaxMembers]ChangeStage // the stages that those responses imply
-	silent  Set                     // stores that did not respond or that serve a foreign set
-	retired Set                     // see Member
-	wiped   Set                     // stores in quarantine, even if its period has elapsed; only an abandon reads this
+	cfg         *SetChangeConfig
+	began       clock.Instant
+	nonce       stamp                    // for new stamps; no earlier task or run has used it
+	sets        [MaxMembers]Fingerprints // the last response of each store
+	stages      [MaxMembers]ChangeStage  // the stages that those responses imply
+	unusable    Mask                     // stores that did not respond; the planner adds those that are foreign or cannot be updated
+	retired     Mask                     // stores whose response has SetsResponse.Retired
+	quarantined Mask                     // stores in quarantine, even if its period has elapsed; only an abandon reads this
 }
 
 func (s *survey) begin(now clock.Instant) {
 	s.began = now
-	s.silent = s.cfg.all()
+	s.unusable = s.cfg.all()
 	s.retired = 0
-	s.wiped = 0
+	s.quarantined = 0
 }
 
-func (s *survey) record(store int, a Response) {
-	s.silent = s.silent.Without(store)
+func (s *survey) addResponse(store int, a Response) {
+	s.unusable = s.unusable.Without(store)
 	s.sets[store], s.stages[store] = a.Sets, s.cfg.stageOf(a.Sets)
 	if a.Retired {
 		s.retired = s.retired.With(store)
 	}
 	if a.Step.Quarantine != "" {
-		s.wiped = s.wiped.With(store)
+		s.quarantined = s.quarantined.With(store)
 	}
 }
 
-func (s *survey) responsive() Set { return s.cfg.all() &^ s.silent }
+func (s *survey) usable() Mask { return s.cfg.all() &^ s.unusable }
 
-func (c *SetChangeConfig) all() Set { return c.OldStores | c.NewStores }
+func (c *SetChangeConfig) all() Mask { return c.OldStores | c.NewStores }
 
 // setsAt returns the sets that a store serves at a stage.
-func (c *SetChangeConfig) setsAt(s ChangeStage) Sets {
+func (c *SetChangeConfig) setsAt(s ChangeStage) Fingerprints {
 	switch s {
 	case ChangeOld:
-		return SetsOf(c.From)
+		return FingerprintsOf(c.From)
 	case ChangeJoining:
-		return SetsOf(c.From, c.Joint)
+		return FingerprintsOf(c.From, c.Joint)
 	case ChangeJoined:
-		return SetsOf(c.Joint)
+		return FingerprintsOf(c.Joint)
 	case ChangeOpened:
-		return SetsOf(c.Joint, c.To)
+		return FingerprintsOf(c.Joint, c.To)
 	case ChangeDone:
-		return SetsOf(c.To)
+		return FingerprintsOf(c.To)
 	}
-	return Sets{}
+	return Fingerprints{}
 }
 
 // stageOf returns the stage of a store that serves the given sets.
-func (c *SetChangeConfig) stageOf(sets Sets) ChangeStage {
+func (c *SetChangeConfig) stageOf(sets Fingerprints) ChangeStage {
 	switch sets {
-	case incomplete(c.From):
+	case withBehindFlag(c.From):
 		return ChangeOld
-	case incomplete(c.To):
+	case withBehindFlag(c.To):
 		return ChangeDone
 	}
 	if sets.stamp() != 0 && sets.Has(c.Joint) {
@@ -72,88 +76,93 @@ func (c *SetChangeConfig) stageOf(sets Sets) ChangeStage {
 	return changeForeign
 }
 
-func (s *survey) members() []Member {
-	members := make([]Member, s.cfg.Old.N())
-	for i := range members {
-		if !s.silent.Has(i) {
-			members[i] = Member{Responded: true, Sets: s.sets[i], Retired: s.retired.Has(i)}
+// responses returns a response for each store. That of an unusable store is zero.
+func (s *survey) responses() []SetsResponse {
+	responses := make([]SetsResponse, s.cfg.Old.N())
+	for i := range responses {
+		if !s.unusable.Has(i) {
+			responses[i] = SetsResponse{Responded: true, Sets: s.sets[i], Retired: s.retired.Has(i)}
 		}
 	}
-	return members
+	return responses
 }
 
-func (s *survey) reading() reading { return readingOf(*s.cfg, s.members()) }
+func (s *survey) groups() storeGroups { return groupStores(*s.cfg, s.responses()) }
 
 // behind returns the stores of the new set that missed the change, because they did not respond or
 // serve a foreign set.
-func (s *survey) behind() Set {
+func (s *survey) behind() Mask {
 	if s.cfg.Until <= ChangeOld {
 		return 0 // they still serve the old set or are no longer used
 	}
-	return s.silent & s.cfg.NewStores
+	return s.unusable & s.cfg.NewStores
 }
 
-// where returns the stores that responded and satisfy a condition.
-func (s *survey) where(condition func(store int) bool) (stores Set) {
+// where returns the usable stores that satisfy a condition.
+func (s *survey) where(condition func(store int) bool) (stores Mask) {
 	for i := range s.cfg.Old.N() {
-		if !s.silent.Has(i) && condition(i) {
+		if !s.unusable.Has(i) && condition(i) {
 			stores = stores.With(i)
 		}
 	}
 	return stores
 }
 
-// between returns the responding stores whose stage is in the range [from, to].
-func (s *survey) between(from, to ChangeStage) Set {
+// inStages returns the usable stores whose stage is in the range [from, to].
+func (s *survey) inStages(from, to ChangeStage) Mask {
 	return s.where(func(i int) bool { return s.stages[i] >= from && s.stages[i] <= to })
 }
 
-// configuredFor returns the stores that responded and serve exactly the given sets.
-func (s *survey) configuredFor(sets Sets) Set {
+// at returns the usable stores that are at a stage.
+func (s *survey) at(stage ChangeStage) Mask { return s.inStages(stage, stage) }
+
+// servingExactly returns the usable stores that serve exactly the given sets.
+func (s *survey) servingExactly(sets Fingerprints) Mask {
 	return s.where(func(i int) bool { return s.sets[i] == sets })
 }
 
 // opened reports whether an earlier SetChange opened the new set.
-func (s *survey) opened() bool { return s.reading().opened(*s.cfg) }
+func (s *survey) opened() bool { return s.groups().opened(*s.cfg) }
 
 // oldSetHasQuorum reports whether a quorum serves clients of the old set.
 func (s *survey) oldSetHasQuorum() bool {
-	return s.cfg.Old.Met(s.between(ChangeOld, ChangeJoining)) && !s.reading().oldRetired(*s.cfg)
+	return s.cfg.Old.Met(s.inStages(ChangeOld, ChangeJoining)) && !s.groups().oldRetired(*s.cfg)
 }
 
-// target returns the sets that a store should serve at a stage. At the last stage, they also
-// record whether another store missed the change.
-func (s *survey) target(stage ChangeStage) Sets {
+// target returns the sets that a store should serve at a stage. At the last stage, they include
+// the behind flag if another store missed the change.
+func (s *survey) target(stage ChangeStage) Fingerprints {
 	if stage == ChangeDone && s.behind() != 0 {
-		return incomplete(s.cfg.To)
+		return withBehindFlag(s.cfg.To)
 	}
 	return s.cfg.setsAt(stage)
 }
 
-// recognizeLeftovers finds the stores that missed only the last stage of the previous change, and so
-// still serve its joint set together with the old set. If such stores form a quorum, that change is
-// still in progress.
+// recognizeLeftovers assigns ChangeOld to the stores that missed only the last stage of the previous change.
+// They look foreign, because they serve that change's joint set together with our old set, but that joint
+// set is recorded as retired. If such stores form a quorum, the previous change is still in progress, and
+// they remain foreign.
 func (s *survey) recognizeLeftovers() {
-	leftovers := s.between(changeForeign, changeForeign) & s.reading().old & s.retired
+	servesOldAndUnknown := s.at(changeForeign) & s.groups().old
+	leftovers := servesOldAndUnknown & s.retired
+	if s.cfg.Old.Met(leftovers) {
+		return
+	}
 	for i := range s.cfg.Old.N() {
-		if leftovers.Has(i) && !s.cfg.Old.Met(leftovers) {
+		if leftovers.Has(i) {
 			s.stages[i] = ChangeOld
 		}
 	}
 }
 
-// admitForeign handles stores that serve a foreign set. They may have missed an earlier change, in
-// which case they are treated as unresponsive. It returns false if they indicate that this change
-// is misconfigured or that another is in progress: either nothing has been changed yet, or too few
-// stores remain.
-func (s *survey) admitForeign() bool {
-	foreign := s.between(changeForeign, changeForeign)
-	missed := foreign&^s.cfg.OldStores == 0 && s.cfg.Old.Met(s.configuredFor(incomplete(s.cfg.From)))
-	begun := s.between(ChangeJoining, ChangeDone) != 0
+// foreignStoresConflict reports whether foreign stores indicate that this change is misconfigured or that
+// another is in progress. They are harmless if they have probably missed the previous change, or if this
+// change has begun and has both quorums without them.
+func (s *survey) foreignStoresConflict() bool {
+	foreign := s.at(changeForeign)
+	oldQuorumFlagged := s.cfg.Old.Met(s.servingExactly(withBehindFlag(s.cfg.From)))
+	missedPreviousChange := foreign&^s.cfg.OldStores == 0 && oldQuorumFlagged
+	begun := s.inStages(ChangeJoining, ChangeDone) != 0
 	dispensable := begun && s.cfg.metByBoth(s.cfg.all()&^foreign)
-	if foreign != 0 && !missed && !dispensable {
-		return false
-	}
-	s.silent |= foreign
-	return true
+	return foreign != 0 && !missedPreviousChange && !dispensable
 }

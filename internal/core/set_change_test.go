@@ -112,7 +112,7 @@ const (
 // transition is a change from one set to another.
 type transition struct {
 	name     string
-	old, new core.Set
+	old, new core.Mask
 	oldNeed  int
 	newNeed  int
 }
@@ -129,7 +129,7 @@ var transitions = []transition{
 
 func (s transition) n() int { return 32 - leadingZeros(s.old|s.new) }
 
-func leadingZeros(s core.Set) int {
+func leadingZeros(s core.Mask) int {
 	n := 32
 	for ; s != 0; s >>= 1 {
 		n--
@@ -138,7 +138,7 @@ func leadingZeros(s core.Set) int {
 }
 
 func (s transition) tabulate(set uint64) *core.Rule {
-	return core.Tabulate(s.n(), func(v core.Set) bool {
+	return core.Tabulate(s.n(), func(v core.Mask) bool {
 		old, new := (v&s.old).Len() >= s.oldNeed, (v&s.new).Len() >= s.newNeed
 		switch set {
 		case from:
@@ -150,7 +150,7 @@ func (s transition) tabulate(set uint64) *core.Rule {
 	})
 }
 
-func (s transition) members(set uint64) core.Set {
+func (s transition) members(set uint64) core.Mask {
 	switch set {
 	case from:
 		return s.old
@@ -181,7 +181,7 @@ type changeSim struct {
 	rules        map[uint64]*core.Rule // by fingerprint
 	noFaults     bool                  // no more faults
 	stores       []*model.Store
-	down         core.Set
+	down         core.Mask
 	now          clock.Instant
 	ops          []*operator
 	held         map[string]heldLock
@@ -192,8 +192,8 @@ type changeSim struct {
 	lostData     bool // a store has lost its data
 	acquisitions map[uint64]int
 	violation    string
-	open         bool                     // the new set has been opened
-	read         map[uint64][]core.Member // the last reading of a client that looks for late stores, by its set
+	open         bool                           // the new set has been opened
+	read         map[uint64][]core.SetsResponse // the last reading of a client that looks for late stores, by its set
 }
 
 // operator is a run of the change with its calls in flight.
@@ -212,7 +212,7 @@ type operatorCall struct {
 func newChangeSim(seed uint64, s transition, noFaults bool) *changeSim {
 	sim := &changeSim{
 		Rand: rand.New(rand.NewPCG(seed, 48)), transition: s, noFaults: noFaults,
-		rules: map[uint64]*core.Rule{from: s.tabulate(from), joint: s.tabulate(joint), to: s.tabulate(to)}, held: map[string]heldLock{}, highest: map[string]int64{}, read: map[uint64][]core.Member{},
+		rules: map[uint64]*core.Rule{from: s.tabulate(from), joint: s.tabulate(joint), to: s.tabulate(to)}, held: map[string]heldLock{}, highest: map[string]int64{}, read: map[uint64][]core.SetsResponse{},
 		acquisitions: map[uint64]int{}, now: clock.Instant(time.Hour),
 	}
 	for i := range s.n() {
@@ -245,7 +245,7 @@ func (sim *changeSim) acquire(set uint64, key string) {
 	owner := core.Owner{ID: core.ID{byte(sim.owners), byte(sim.owners >> 8), byte(sim.owners >> 16)}, Attempt: 1}
 	ttl := changeTTL / time.Duration(1+sim.IntN(3))
 	r := core.Request{Verb: core.Acquire, Key: key, Owner: owner, TTL: ttl, MaxTTL: changeTTL, Set: set}
-	var votes core.Set
+	var votes core.Mask
 	tokens := map[int]int64{}
 	top := int64(0)
 	for _, i := range sim.Perm(sim.n()) {
@@ -283,7 +283,7 @@ func (sim *changeSim) extend(key string) {
 	if h.until <= sim.now {
 		return
 	}
-	var votes core.Set
+	var votes core.Mask
 	for i := range sim.n() {
 		a := sim.send(i, core.Request{Verb: core.Extend, Key: key, Owner: h.owner, TTL: changeTTL, MaxTTL: changeTTL, Set: h.set, Floor: h.token})
 		if sim.members(h.set).Has(i) && a.Outcome == core.Granted && a.Token == h.token {
@@ -328,16 +328,16 @@ func (sim *changeSim) recovery(set uint64, store int) {
 
 // catchUp acts as a client that checks for stores that missed the change, using its previous reading.
 func (sim *changeSim) catchUp(set uint64) {
-	var now []core.Member
+	var now []core.SetsResponse
 	var stores []int
 	for i := range sim.n() {
 		if sim.members(set).Has(i) {
 			a := sim.send(i, core.Request{Verb: core.ReadSets})
-			now, stores = append(now, core.Member{Responded: a.Outcome == core.Granted, Sets: a.Sets}), append(stores, i)
+			now, stores = append(now, core.SetsResponse{Responded: a.Outcome == core.Granted, Sets: a.Sets}), append(stores, i)
 		}
 	}
-	met := func(s core.Set) bool {
-		var votes core.Set
+	met := func(s core.Mask) bool {
+		var votes core.Mask
 		for n, i := range stores {
 			if s.Has(n) {
 				votes = votes.With(i)
@@ -348,9 +348,9 @@ func (sim *changeSim) catchUp(set uint64) {
 	if before := sim.read[set]; before != nil {
 		for n, o := range core.CatchUp(met, set, map[uint64]uint64{joint: from}[set], before, now, 0) {
 			if o.To.Has(core.Readmitting(set)) {
-				o.To = core.SetsOf(set) // safe without a quarantine, because all sets have the same MaxTTL
+				o.To = core.FingerprintsOf(set) // safe without a quarantine, because all sets have the same MaxTTL
 			}
-			if o.To.N > 0 {
+			if !o.To.IsEmpty() {
 				sim.caughtUp++
 				sim.send(stores[n], core.Request{Verb: core.Serve, MaxTTL: changeTTL, Serve: &o})
 			}
@@ -437,7 +437,7 @@ func (sim *changeSim) fault() {
 	case 1, 2:
 		sim.down = 0
 	case 3:
-		if !sim.lostData && !sim.rules[from].Met(core.Set(0).With(i)) && sim.chance(30) {
+		if !sim.lostData && !sim.rules[from].Met(core.Mask(0).With(i)) && sim.chance(30) {
 			sim.lostData = true
 			sim.stores[i].Forget(fmt.Sprint("run ", sim.restarts))
 		}

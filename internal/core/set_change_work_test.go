@@ -16,7 +16,7 @@ func performWork(c *core.SetChange, cfg *core.SetChangeConfig, now clock.Instant
 		return
 	}
 	succeeded := stores
-	for i, m := range c.Members() {
+	for i, m := range c.Responses() {
 		if stores.Has(i) && (work == core.WorkInit && !initAdded(cfg, i, send) || work == core.WorkReadmit && !readmit(cfg, i, m.Sets, send)) {
 			succeeded = succeeded.Without(i)
 		}
@@ -28,7 +28,7 @@ func performWork(c *core.SetChange, cfg *core.SetChangeConfig, now clock.Instant
 func initAdded(cfg *core.SetChangeConfig, store int, send sendFunc) bool {
 	r := core.Request{Verb: core.ReadStep, MaxTTL: cfg.Request.MaxTTL, Set: cfg.Joint}
 	a := send(store, r)
-	var serving core.Set
+	var serving core.Mask
 	for i := range cfg.Old.N() {
 		if send(i, core.Request{Verb: core.ReadSets}).Sets.Has(cfg.From) {
 			serving = serving.With(i)
@@ -42,18 +42,18 @@ func initAdded(cfg *core.SetChangeConfig, store int, send sendFunc) bool {
 }
 
 // readmit makes a store serve the joint set after a new quarantine.
-func readmit(cfg *core.SetChangeConfig, store int, outdated core.Sets, send sendFunc) bool {
+func readmit(cfg *core.SetChangeConfig, store int, outdated core.Fingerprints, send sendFunc) bool {
 	r := core.Request{MaxTTL: cfg.Request.MaxTTL, Set: core.Readmitting(cfg.Joint)}
-	serve := func(from, to core.Sets) bool {
+	serve := func(from, to core.Fingerprints) bool {
 		r.Verb, r.Serve = core.Serve, &core.ServeRequest{From: from, To: to}
 		return send(store, r).Outcome == core.Granted
 	}
-	between := core.SetsOf(r.Set)
+	between := core.FingerprintsOf(r.Set)
 	if !serve(outdated, between) {
 		return false
 	}
 	r.Verb = core.ReadStep
 	a := send(store, r)
 	r.Verb, r.Raise = core.Raise, core.RaiseRequest{Quarantine: a.Step.Quarantine, Forgotten: true}
-	return send(store, r).Outcome == core.Granted && serve(between, core.SetsOf(cfg.Joint))
+	return send(store, r).Outcome == core.Granted && serve(between, core.FingerprintsOf(cfg.Joint))
 }

@@ -46,8 +46,8 @@ func retiredBit(set uint64) uint8 { return 1 << (set - from) }
 // worldSide is the history of the old or the new set. It stands for all clients of that set.
 type worldSide struct {
 	granted [4]clock.Instant // when each store could last grant a vote
-	stayed  core.Set         // stores that have served the set ever since it was last in use
-	revived core.Set         // stores that lost their data, and that a client has bound to the set since it was last in use
+	stayed  core.Mask        // stores that have served the set ever since it was last in use
+	revived core.Mask        // stores that lost their data, and that a client has bound to the set since it was last in use
 }
 
 var sideSets = [2]uint64{from, to}
@@ -66,7 +66,7 @@ type command struct {
 	kind      commandKind
 	cfg       *core.SetChangeConfig
 	machine   *core.SetChange
-	cutOff    core.Set // the stores that it cannot reach
+	cutOff    core.Mask // the stores that it cannot reach
 	suspended bool
 	calls     []core.Call     // of the current task
 	responses []core.Response // to the first calls, if they were executed before a suspension
@@ -101,11 +101,11 @@ func (w *changeWorld) work(c *command) {
 	switch {
 	case work == core.WorkInit, work == core.WorkCopy:
 		for i := range w.stores {
-			if (c.cfg.OldStores & c.machine.Responsive()).Has(i) {
+			if (c.cfg.OldStores & c.machine.Usable()).Has(i) {
 				records |= w.stores[i].retired
 			}
 		}
-	case work == core.WorkRecord && c.kind != commandAbandon:
+	case work == core.WorkRetire && c.kind != commandAbandon:
 		records = retiredBit(c.cfg.From) | retiredBit(c.cfg.Joint)
 	}
 	for i := range w.stores {
@@ -128,7 +128,7 @@ func (w *changeWorld) tick() {
 }
 
 // serving returns the stores that are bound to a set.
-func (w *changeWorld) serving(set uint64) (stores core.Set) {
+func (w *changeWorld) serving(set uint64) (stores core.Mask) {
 	for i := range w.stores {
 		if w.stores[i].Record.Sets().Has(set) {
 			stores = stores.With(i)
@@ -158,7 +158,7 @@ func (w *changeWorld) check(rules [2]*core.Rule) verdict {
 			side.stayed, side.revived = serving, 0
 		}
 		revived[n] = !rule.Met(side.stayed) && rule.Met(side.stayed|side.revived)
-		var votes core.Set
+		var votes core.Mask
 		for i := range rule.N() {
 			if serving.Has(i) && w.stores[i].Record.Standing == model.Voting {
 				side.granted[i] = w.now
@@ -184,7 +184,7 @@ type worldHasher struct {
 	nonces core.Nonces
 }
 
-func (h *worldHasher) sum(w *changeWorld, members [2]core.Set) uint64 {
+func (h *worldHasher) sum(w *changeWorld, members [2]core.Mask) uint64 {
 	h.Reset()
 	h.nonces.Reset()
 	h.add(w.spent.runs, w.spent.faults, oneIf(w.spent.undone), len(w.commands), len(w.delayed))
@@ -217,7 +217,9 @@ func (h *worldHasher) add(small ...int) {
 	}
 }
 
-func (h *worldHasher) addSets(s core.Sets) { maphash.WriteComparable(&h.Hash, h.nonces.Rename(s).Of) }
+func (h *worldHasher) addSets(s core.Fingerprints) {
+	maphash.WriteComparable(&h.Hash, h.nonces.Rename(s).Of)
+}
 
 func (h *worldHasher) addCalls(calls []core.Call) {
 	for i := range calls {
@@ -249,7 +251,7 @@ func (w *changeWorld) String() string {
 			case r.Sets().Committed() && !known:
 				name = "commit"
 			case !known:
-				name = "marker"
+				name = "derived"
 			}
 			names = append(names, name)
 		}

@@ -34,7 +34,7 @@ func (q *Quorum) quorumRoundTrip() (roundTrip time.Duration) {
 }
 
 // pastSplitEnd returns the stores whose response to a retry would arrive after the winner's splitEnd.
-func (q *Quorum) pastSplitEnd(now clock.Instant) Set {
+func (q *Quorum) pastSplitEnd(now clock.Instant) Mask {
 	end := q.splitEnd().Add(-hedgeMin) // the winner may have started earlier; see concurrentHolder
 	return q.membersWhere(func(m *member) bool { return m.retriable() && max(now, m.hedgeAt).Add(m.took) > end })
 }
@@ -79,7 +79,7 @@ const (
 // retryRejected retries the stores that rejected the request if the other stores cannot form a quorum,
 // for example because some are down. Contenders that lack the arbiter's vote are releasing their
 // votes at this point. It reports whether a response that may help is outstanding.
-func (q *Quorum) retryRejected(now clock.Instant, votes Set) bool {
+func (q *Quorum) retryRejected(now clock.Instant, votes Mask) bool {
 	if !q.arbitrated() || !q.mayBeSplit() {
 		return false
 	}
@@ -122,7 +122,7 @@ func (q *Quorum) mayBeSplit() bool {
 // A vote that looks old may be a new one with a shorter TTL, whose owner also considers itself chosen.
 // The attempt that passed over such a vote therefore gives up first. So does one that will be repeated,
 // since its votes could keep a holder from repairing its own.
-func (q *Quorum) storesToRetry(now clock.Instant, by int, stalled bool) Set {
+func (q *Quorum) storesToRetry(now clock.Instant, by int, stalled bool) Mask {
 	outvoted := q.outvoted()
 	persists := q.single && !q.doubtful(by)
 	limit := uint8(maxRetries)
@@ -142,7 +142,7 @@ func (q *Quorum) storesToRetry(now clock.Instant, by int, stalled bool) Set {
 
 // requestRestOfQuorum queries as many further stores as a quorum needs besides the expected votes and the
 // awaited stores. If the healthy stores cannot complete a quorum, it queries none and returns false.
-func (q *Quorum) requestRestOfQuorum(now clock.Instant, expected Set) bool {
+func (q *Quorum) requestRestOfQuorum(now clock.Instant, expected Mask) bool {
 	hung := q.unhealthy &^ q.Contended() // a store that has just responded is only slow
 	possible := expected | q.awaited()&^hung
 	rest := q.membersWhere(func(m *member) bool { return m.vote == notRequested }) &^ q.unhealthy
@@ -158,7 +158,7 @@ func (q *Quorum) requestRestOfQuorum(now clock.Instant, expected Set) bool {
 
 // sendRetries retries those of the stores that are not pausing. The retries of a stalled attempt are not limited
 // unless a quorum has rejected it. It has the arbiter's vote, so no other client can win in the meantime.
-func (q *Quorum) sendRetries(now clock.Instant, stores Set, stalled bool) {
+func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
 	stores &^= q.membersWhere(func(m *member) bool { return m.retryPaused() && !m.slow })
 	if stores == 0 {
 		return

@@ -5,7 +5,7 @@ import "testing"
 // TestTally shows how each state of a store counts in an attempt whose highest token so
 // far is 5.
 func TestTally(t *testing.T) {
-	const a, b, c = Set(1), Set(2), Set(4)
+	const a, b, c = Mask(1), Mask(2), Mask(4)
 	extending := call{verb: Extend}
 	for _, test := range []struct {
 		name      string

@@ -76,8 +76,8 @@ func (r *Record) settle(maxTTL time.Duration, now Time) {
 // Unused reports whether the server had no record when the quarantine began, and proved that none
 // of its votes could still be held.
 //
-// The proof is a marker in Base, far below every token; Base has no other use before the first
-// vote. The marker encodes the end of its quarantine, because older clients leave Base unchanged
+// The proof is a special value in Base, far below every token; Base has no other use before the first
+// vote. The value encodes the end of its quarantine, because older clients leave Base unchanged
 // when they start another quarantine after a possible data loss.
 func (r *Record) Unused() bool {
 	return r.Standing == Quarantined && r.Lost && r.Base == unusedMark(r.End)
@@ -217,19 +217,19 @@ func (t Time) Token() int64 {
 }
 
 // Sets returns the fingerprints of the configurations that the store accepts.
-func (r *Record) Sets() core.Sets { return core.SetsOf(r.Serves[:r.Serving]...) }
+func (r *Record) Sets() core.Fingerprints { return core.FingerprintsOf(r.Serves[:r.Serving]...) }
 
 // serve replaces the accepted fingerprints if the current ones match the request. Like any other
 // request, it starts a quarantine if the record is missing or doubtful.
 func (r *Record) serve(req *core.Request, now Time) core.Response {
 	o, have := req.Serve, r.Sets()
 	switch {
-	case o.To.N == 0 || req.MaxTTL <= 0:
+	case o.To.IsEmpty() || req.MaxTTL <= 0:
 		return invalid("a membership update requires at least one fingerprint and a positive MaxTTL")
 	case have != o.From && have != o.To:
 		return core.Response{Outcome: core.Mismatch, Sets: have, Reason: "it serves " + have.String() + ", which matches neither the old nor the new configuration"}
 	}
-	r.Serves, r.Serving = o.To.Of, o.To.N
+	r.Serves, r.Serving = o.To.Stored()
 	r.settle(req.MaxTTL, now)
 	return core.Response{Outcome: core.Granted, Sets: o.To}
 }

@@ -293,7 +293,7 @@ func TestHighWaterMarkAdvances(t *testing.T) {
 	})
 }
 
-func serve(from, to core.Sets, mods ...mod) core.Request {
+func serve(from, to core.Fingerprints, mods ...mod) core.Request {
 	r := core.Request{Verb: core.Serve, MaxTTL: maxTTL, Serve: &core.ServeRequest{From: from, To: to}}
 	for _, m := range mods {
 		m(&r)
@@ -301,15 +301,15 @@ func serve(from, to core.Sets, mods ...mod) core.Request {
 	return r
 }
 
-func (n *node) sets() core.Sets { return n.do(core.Request{Verb: core.ReadSets}).Sets }
+func (n *node) sets() core.Fingerprints { return n.do(core.Request{Verb: core.ReadSets}).Sets }
 
 func TestServeRequestChangesMembership(t *testing.T) {
 	const next = 0xbeef
-	old, both, after := core.SetsOf(set), core.SetsOf(next, set), core.SetsOf(next)
+	old, both, after := core.FingerprintsOf(set), core.FingerprintsOf(next, set), core.FingerprintsOf(next)
 	other := func(r *core.Request) { r.Set = next }
 	cases(t, map[string]func(*node){
 		"a store is unbound until its first request": func(n *node) {
-			if got := n.sets(); got.N != 0 {
+			if got := n.sets(); !got.IsEmpty() {
 				n.Errorf("a new store has fingerprints %v, want none", got)
 			}
 			n.granted(acquire(1, 1), 1)
@@ -322,7 +322,7 @@ func TestServeRequestChangesMembership(t *testing.T) {
 			n.released(serve(old, both))
 			n.granted(extend(1, 1, other), 1)
 			n.rejected(acquire(2, 1, other), core.Contended, true)
-			n.released(serve(core.SetsOf(set, next), after))
+			n.released(serve(core.FingerprintsOf(set, next), after))
 			n.rejected(extend(1, 1), core.Mismatch, false)
 			if got := n.sets(); got != after {
 				n.Errorf("fingerprints = %v, want %v", got, after)
@@ -330,8 +330,8 @@ func TestServeRequestChangesMembership(t *testing.T) {
 		},
 		"rejects an unexpected current set": func(n *node) {
 			n.granted(acquire(1, 1), 1)
-			for _, from := range []core.Sets{{}, after, both} {
-				a := n.do(serve(from, core.SetsOf(5)))
+			for _, from := range []core.Fingerprints{{}, after, both} {
+				a := n.do(serve(from, core.FingerprintsOf(5)))
 				if a.Outcome != core.Mismatch || a.Sets != old {
 					n.Errorf("from %v = %s, %v; want a mismatch that names %v", from, a.Outcome, a.Sets, old)
 				}
@@ -351,7 +351,7 @@ func TestServeRequestChangesMembership(t *testing.T) {
 		},
 		"a missing record starts a quarantine": func(n *node) {
 			n.store.Forget("run2")
-			n.released(serve(core.Sets{}, both))
+			n.released(serve(core.Fingerprints{}, both))
 			n.advance(maxTTL - time.Second)
 			n.quarantined(acquire(1, 1, other))
 			if r := n.reading(); r.Quarantine == "" || r.Over {
@@ -362,9 +362,9 @@ func TestServeRequestChangesMembership(t *testing.T) {
 				n.Errorf("the record is %+v, want a quarantine that ends MaxTTL after the update", r)
 			}
 		},
-		"rejects an empty target": func(n *node) { n.invalid(serve(core.Sets{}, core.Sets{})) },
+		"rejects an empty target": func(n *node) { n.invalid(serve(core.Fingerprints{}, core.Fingerprints{})) },
 		"rejects a missing MaxTTL": func(n *node) {
-			n.invalid(serve(core.Sets{}, old, func(r *core.Request) { r.MaxTTL = 0 }))
+			n.invalid(serve(core.Fingerprints{}, old, func(r *core.Request) { r.MaxTTL = 0 }))
 		},
 	})
 }

@@ -50,7 +50,7 @@ func (v Violation) String() string { return v.At.String() + " " + v.Checker.Stri
 
 // keyState is the global state of a key, which no client can observe.
 type keyState struct {
-	name              string
+	key               string
 	ranking           []int
 	tokens            map[int64]int // maps the token of each exclusive lease to its serial number
 	maxToken          int64         // highest token held so far
@@ -115,10 +115,10 @@ func (sim *Simulation) checkExclusion(k *keyState, l *Lease) {
 		switch {
 		case o.mode == core.Exclusive && l.mode == core.Exclusive:
 			sim.violate(Exclusion, l.key, "lease %d of client %d and lease %d of client %d both hold %s, until %v and %v",
-				o.serial, o.c.id, l.serial, l.c.id, k.name, o.until, l.until)
+				o.serial, o.c.id, l.serial, l.c.id, k.key, o.until, l.until)
 		case o.mode == core.Exclusive || l.mode == core.Exclusive:
 			sim.violate(Sharing, l.key, "lease %d of client %d (%v) and lease %d of client %d (%v) both hold %s",
-				o.serial, o.c.id, o.mode, l.serial, l.c.id, l.mode, k.name)
+				o.serial, o.c.id, o.mode, l.serial, l.c.id, l.mode, k.key)
 		}
 	}
 }
@@ -265,7 +265,7 @@ func (sim *Simulation) finish() {
 			sim.violate(Progress, -1, "store %s does not vote", StoreName(i))
 		}
 		for key, k := range sim.keys {
-			state := n.store.Peek(k.name)
+			state := n.store.Peek(k.key)
 			if left := state.Live(&n.store.Record, sim.cfg.MaxTTL, n.time(sim.now)); len(left) > 0 {
 				sim.violate(LeftBehind, key, "%d votes remain in store %s long after the run ended", len(left), StoreName(i))
 			}
@@ -284,7 +284,7 @@ func (sim *Simulation) touchKeysAfterClockSteps() {
 			continue
 		}
 		for _, k := range sim.keys {
-			if state := n.store.View(k.name); state != nil {
+			if state := n.store.View(k.key); state != nil {
 				state.Live(&n.store.Record, sim.cfg.MaxTTL, n.time(sim.now))
 			}
 		}
@@ -332,7 +332,7 @@ func (sim *Simulation) checkStray(l *Lease, store int, token int64) {
 
 // vote returns the lease's vote in a store, from any attempt, or nil.
 func (l *Lease) vote(n *node) *model.Vote {
-	state := n.store.View(l.c.sim.keys[l.key].name)
+	state := n.store.View(l.c.sim.keys[l.key].key)
 	if state == nil {
 		return nil
 	}
@@ -383,7 +383,7 @@ func (sim *Simulation) checkPolls(l *Lease) {
 
 // isQueued reports whether any attempt of the lease is in the store's queue.
 func (l *Lease) isQueued(n *node) bool {
-	state := n.store.View(l.c.sim.keys[l.key].name)
+	state := n.store.View(l.c.sim.keys[l.key].key)
 	return state != nil && slices.ContainsFunc(state.Queue, func(e model.Entry) bool {
 		return e.Owner.ID == l.id && e.Until > n.time(l.c.sim.now)
 	})
@@ -482,7 +482,7 @@ func (l *Lease) mayOverlap() bool {
 	if l.set.Members != nil || sim.zone != nil {
 		return true // quorums of nested and changing sets are not examined
 	}
-	var left core.Set
+	var left core.Mask
 	for i := range sim.nodes {
 		if v := l.vote(&sim.nodes[i]); v != nil && v.Until > sim.nodes[i].time(sim.now) {
 			left = left.With(i)

@@ -213,7 +213,7 @@ func (c *Client) Open() { c.closing, c.closed = false, false }
 func (c *Client) Key(text string) int {
 	sim := c.sim
 	for i := range sim.named {
-		if sim.keys[i].name == text {
+		if sim.keys[i].key == text {
 			return i
 		}
 	}
@@ -223,7 +223,7 @@ func (c *Client) Key(text string) int {
 		sim.keys = append(sim.keys, &keyState{ranking: contactOrder(i, sim.cfg.Stores), tokens: map[int64]int{}})
 		sim.cfg.Keys++
 	}
-	sim.keys[i].name = text
+	sim.keys[i].key = text
 	return i
 }
 

@@ -134,7 +134,7 @@ func (c *Config) members() int {
 
 // canRecover reports whether the stores in out could all end their quarantine, because the
 // other members of their sets include a quorum.
-func (c *Config) canRecover(out core.Set) bool {
+func (c *Config) canRecover(out core.Mask) bool {
 	if c.Zones == 0 {
 		return c.Rule.Met(core.Full(c.Stores) &^ out)
 	}

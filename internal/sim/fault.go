@@ -76,7 +76,7 @@ type Fault struct {
 	Kind    FaultKind
 	At      time.Duration // true time since the start of the run
 	For     time.Duration // duration; ClockStep, ClockLeap, Drop and Evict have none
-	Stores  core.Set
+	Stores  core.Mask
 	Clients []int // nil is all
 	Amount  time.Duration
 	Rate    int64 // in ppm; positive is fast
@@ -112,7 +112,7 @@ func (f Fault) String() string {
 // StoreName returns the name of store i: a, b, c and so on.
 func StoreName(i int) string { return string(rune('a' + i)) }
 
-func letters(s core.Set) string {
+func letters(s core.Mask) string {
 	var b strings.Builder
 	for i := range core.MaxMembers {
 		if s.Has(i) {
@@ -292,9 +292,9 @@ func (n *node) loseData(sim *Simulation, f *Fault) {
 	n.lostDataAt = sim.now
 	switch f.Kind {
 	case Drop:
-		n.store.Drop(sim.keys[0].name)
+		n.store.Drop(sim.keys[0].key)
 	case Evict:
-		n.store.Evict(sim.keys[0].name)
+		n.store.Evict(sim.keys[0].key)
 	case ClockLeap: // the server deletes what has expired at that time
 		n.store.Expire(n.time(sim.now).Add(f.Amount))
 	}

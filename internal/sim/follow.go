@@ -35,12 +35,12 @@ func (ch *Change) Config(until core.ChangeStage, maxTTL time.Duration, bugs core
 }
 
 // within returns the members and the rule of s in terms of global store indexes.
-func (ch *Change) within(s *Set) (members core.Set, _ *core.Rule) {
+func (ch *Change) within(s *Set) (members core.Mask, _ *core.Rule) {
 	for _, store := range s.Members {
 		members = members.With(store)
 	}
-	return members, core.Tabulate(len(ch.Joint.Members), func(votes core.Set) bool {
-		var own core.Set
+	return members, core.Tabulate(len(ch.Joint.Members), func(votes core.Mask) bool {
+		var own core.Mask
 		for i, store := range s.Members {
 			if votes.Has(store) {
 				own = own.With(i)
@@ -95,7 +95,7 @@ func (c *Client) readStage() {
 		}
 		c.After(0, func() {
 			f.polling = false
-			f.Observe(f.Locate(f.reading, reading.Members()))
+			f.Observe(f.Locate(f.reading, reading.Responses()))
 			c.use(c.sim.cfg.Change.setAt(f.Position))
 			for _, l := range slices.Clone(c.leases) {
 				l.m.Retarget(c.Now(), f.Position)
@@ -115,7 +115,7 @@ func (l *Lease) move() {
 			l.finishCall(l.pending[0].store, l.pending[0].seq, core.Unknown)
 		}
 		l.set = c.sim.cfg.Change.setAt(to)
-		sources := make([]core.Set, len(l.set.Members))
+		sources := make([]core.Mask, len(l.set.Members))
 		for i, store := range from.Members {
 			if j := slices.Index(l.set.Members, store); j >= 0 {
 				sources[j] = sources[j].With(i)

@@ -126,7 +126,7 @@ func TestFollowingMutantsAreDetected(t *testing.T) {
 		"the new set is used too early":   {core.BugFollowEarly, losesLease},
 		"the TTL is not limited":          {core.BugMoveKeepsTTL, losesLease},
 		"a mismatch drops the vote":       {core.BugMismatchDropsVote, losesLease},
-		"a lagging lease cannot catch up": {core.BugNoCatchUp, losesLease},
+		"a lagging lease cannot catch up": {core.BugOldQuorumNeverSuffices, losesLease},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(2000) {

@@ -79,7 +79,7 @@ func TestReadersAndWritersUnderFaults(t *testing.T) {
 
 // runHerd lets 64 new clients try to take a free lock at the same time, with random delays, and
 // reports whether one of them got it.
-func runHerd(seed uint64, order core.Order, set Config, down core.Set) (won bool) {
+func runHerd(seed uint64, order core.Order, set Config, down core.Mask) (won bool) {
 	cfg := Config{
 		Stores: set.Stores, Rule: set.Rule, Zones: set.Zones, Clients: 64, Keys: 1, TTL: 10 * time.Second, Duration: 5 * time.Second, Open: true, Order: order,
 		Program: func(c *Client) {
@@ -100,11 +100,11 @@ func runHerd(seed uint64, order core.Order, set Config, down core.Set) (won bool
 func TestHerdWithRandomDelays(t *testing.T) {
 	herds := soak.Pick[uint64](20, 500)
 	flat := func(stores int) Config { return Config{Stores: stores} }
-	weights := Config{Stores: 4, Rule: core.Tabulate(4, func(s core.Set) bool { return s.Len()+(s&1).Len() >= 3 })}
+	weights := Config{Stores: 4, Rule: core.Tabulate(4, func(s core.Mask) bool { return s.Len()+(s&1).Len() >= 3 })}
 	zones := Config{Stores: 9, Zones: 3}
 	for _, c := range []struct {
 		set  Config
-		down core.Set
+		down core.Mask
 	}{
 		{flat(2), 0}, {flat(3), 0}, {flat(3), 0b1}, {flat(3), 0b100}, {flat(4), 0}, {flat(5), 0}, {flat(5), 0b1}, {flat(5), 0b11}, {flat(5), 0b10100},
 		{weights, 0}, {weights, 0b1}, {zones, 0}, {zones, 0b111},

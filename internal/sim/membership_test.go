@@ -39,7 +39,7 @@ func newMembershipChange(n int, old, new []int) *membershipChange {
 	}
 	_, oldRule := m.within(m.Old)
 	_, newRule := m.within(m.New)
-	m.Joint.Rule = core.Tabulate(n, func(s core.Set) bool { return oldRule.Met(s) && newRule.Met(s) })
+	m.Joint.Rule = core.Tabulate(n, func(s core.Mask) bool { return oldRule.Met(s) && newRule.Met(s) })
 	m.latest = m.Old
 	for until := core.ChangeJoining; until <= core.ChangeDone; until++ {
 		m.steps = append(m.steps, operatorStep{until: until, delay: 2 * time.Second})

@@ -13,7 +13,7 @@ type workingChange struct {
 	cfg                 core.SetChangeConfig
 	calls               []core.Call
 	seq                 uint32 // of the last readmission; it counts down, unlike that of the change
-	pending, readmitted core.Set
+	pending, readmitted core.Mask
 }
 
 func (c *workingChange) AppendCalls(calls []core.Call) []core.Call {
@@ -47,10 +47,10 @@ func (c *workingChange) beginWork(now clock.Instant) {
 		c.WorkDone(now, stores)
 	default:
 		c.seq, c.pending, c.readmitted = c.seq-1, stores, 0
-		for i, m := range c.Members() {
+		for i, m := range c.Responses() {
 			if stores.Has(i) {
 				r := c.cfg.Request
-				r.Verb, r.Limit, r.Serve = core.Serve, c.cfg.CallLimit, &core.ServeRequest{From: m.Sets, To: core.SetsOf(c.cfg.Joint)}
+				r.Verb, r.Limit, r.Serve = core.Serve, c.cfg.CallLimit, &core.ServeRequest{From: m.Sets, To: core.FingerprintsOf(c.cfg.Joint)}
 				c.calls = append(c.calls, core.Call{Store: i, Seq: c.seq, Req: r})
 			}
 		}

@@ -76,7 +76,7 @@ var mutantCases = []mutantCase{
 	{name: "an extension revives an expired vote", mutant: ExtendRevives, checkers: []Checker{LeftBehind}},
 	{name: "a release also removes later attempts", mutant: ReleaseTakesAll, checkers: []Checker{Exclusion, Sharing}, base: contendedConfig(100_000)},
 	{name: "recovery ignores the other stores' high-water marks", mutant: RaiseWithoutReading, checkers: []Checker{Order}, scenario: "leaving-unread"},
-	{name: "quorums are disjoint", mutant: DisjointQuorums, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: Config{Rule: core.Tabulate(5, func(s core.Set) bool { return s.Len() >= 2 })}},
+	{name: "quorums are disjoint", mutant: DisjointQuorums, checkers: []Checker{Exclusion, Sharing, Order, Unique}, base: Config{Rule: core.Tabulate(5, func(s core.Mask) bool { return s.Len() >= 2 })}},
 	{name: "calls never time out", mutant: CallsWithoutLimit, checkers: []Checker{Progress}},
 	{name: "the resource does not check tokens", mutant: FenceIgnoresTokens, checkers: []Checker{Fence}},
 	{name: "recovery continues after Close", mutant: RecoveriesOutliveClose, checkers: []Checker{AfterEnd}, base: with(contendedConfig(0, Restart), func(c *Config) { c.Work.Close = 900_000 })},

@@ -303,7 +303,7 @@ func parseQuorum(s *Scenario, w []string) error {
 	if err := parseInt(w, &k, 1, s.Config.Stores); err != nil {
 		return err
 	}
-	s.Config.Rule = core.Tabulate(s.Config.Stores, func(set core.Set) bool { return set.Len() >= k })
+	s.Config.Rule = core.Tabulate(s.Config.Stores, func(set core.Mask) bool { return set.Len() >= k })
 	return nil
 }
 

@@ -95,7 +95,7 @@ func NewWorld(cfg Config, choices Choices) *Simulation {
 		sim.startNode(i)
 	}
 	for i := range cfg.Keys {
-		sim.keys = append(sim.keys, &keyState{name: "k" + strconv.Itoa(i), ranking: contactOrder(i, cfg.members()), tokens: map[int64]int{}})
+		sim.keys = append(sim.keys, &keyState{key: "k" + strconv.Itoa(i), ranking: contactOrder(i, cfg.members()), tokens: map[int64]int{}})
 	}
 	for i := range cfg.Clients {
 		sim.clients = append(sim.clients, sim.newClient(i))

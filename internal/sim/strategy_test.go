@@ -11,14 +11,14 @@ import (
 func TestStrategiesKeepGuarantees(t *testing.T) {
 	for name, s := range map[string]struct {
 		stores int
-		met    func(core.Set) bool
+		met    func(core.Mask) bool
 	}{
-		"at least 4 of 5": {5, func(s core.Set) bool { return s.Len() >= 4 }},
-		"unanimous":       {3, func(s core.Set) bool { return s.Len() == 3 }},
-		"weights 2 1 1 1": {4, func(s core.Set) bool { return s.Len()+(s&1).Len() >= 3 }},
-		"three zones of two, two and three": {7, func(s core.Set) bool {
+		"at least 4 of 5": {5, func(s core.Mask) bool { return s.Len() >= 4 }},
+		"unanimous":       {3, func(s core.Mask) bool { return s.Len() == 3 }},
+		"weights 2 1 1 1": {4, func(s core.Mask) bool { return s.Len()+(s&1).Len() >= 3 }},
+		"three zones of two, two and three": {7, func(s core.Mask) bool {
 			zones := 0
-			for _, zone := range []core.Set{0b0000011, 0b0001100, 0b1110000} {
+			for _, zone := range []core.Mask{0b0000011, 0b0001100, 0b1110000} {
 				if 2*(s&zone).Len() > zone.Len() {
 					zones++
 				}
@@ -51,7 +51,7 @@ func TestStrategiesKeepGuarantees(t *testing.T) {
 // quorums must keep all guarantees, like any other strategy. The change itself is tested in
 // membership_test.go.
 func TestJointQuorumsKeepGuarantees(t *testing.T) {
-	joint := core.Tabulate(5, func(s core.Set) bool {
+	joint := core.Tabulate(5, func(s core.Mask) bool {
 		before, after := s&0b00111, s&0b11100
 		return before.Len() >= 2 && after.Len() >= 2
 	})

@@ -136,7 +136,7 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 	cfg := d.cfg
 	f := Fault{Kind: k, At: d.duration(cfg.Duration), For: d.duration(2 * cfg.TTL)}
 	if !k.affectsClients() {
-		f.Stores = core.Set(0).With(d.pick(cfg.Stores))
+		f.Stores = core.Mask(0).With(d.pick(cfg.Stores))
 		for i := range cfg.Stores {
 			if d.pick(3) == 2 {
 				f.Stores = f.Stores.With(i)

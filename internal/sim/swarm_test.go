@@ -31,23 +31,23 @@ func TestRandomConfigCoversAllQueryOrdersUnlessFixed(t *testing.T) {
 func TestPlansLimitDataLossToAMinority(t *testing.T) {
 	cfg := Config{Stores: 3}.withDefaults()
 	d := planGenerator{cfg: &cfg}
-	first := Fault{Kind: Forget, At: time.Minute, Stores: core.Set(0).With(0)}
+	first := Fault{Kind: Forget, At: time.Minute, Stores: core.Mask(0).With(0)}
 	for _, c := range []struct {
 		at   time.Duration
 		want bool
 	}{{time.Minute + time.Second, false}, {time.Minute + 10*cfg.MaxTTL, true}} {
-		if got := d.quorumKeepsData([]Fault{first}, Fault{Kind: Restart, At: c.at, Stores: core.Set(0).With(1)}); got != c.want {
+		if got := d.quorumKeepsData([]Fault{first}, Fault{Kind: Restart, At: c.at, Stores: core.Mask(0).With(1)}); got != c.want {
 			t.Errorf("quorumKeepsData with a second data loss at %v = %v", c.at, got)
 		}
 	}
-	if d.quorumKeepsData(nil, Fault{Kind: Forget, Stores: core.Set(3)}) {
+	if d.quorumKeepsData(nil, Fault{Kind: Forget, Stores: core.Mask(3)}) {
 		t.Error("quorumKeepsData allows two of three stores to lose data simultaneously")
 	}
 }
 
 // weightedRule gives the last of four stores two votes, and requires three votes.
 func weightedRule() *core.Rule {
-	return core.Tabulate(4, func(s core.Set) bool { return s.Len()+(s&0b1000).Len() >= 3 })
+	return core.Tabulate(4, func(s core.Mask) bool { return s.Len()+(s&0b1000).Len() >= 3 })
 }
 
 // Redirecting an address to another member's server violates assumption A8. Here server a is

@@ -14,7 +14,7 @@ type watcher struct {
 	key         int
 	watches     []*watch
 	listeners   []*Lease
-	established core.Set // members whose watch is established, as far as the client knows
+	established core.Mask // members whose watch is established, as far as the client knows
 	incarnation uint32
 	closed      bool
 }
@@ -79,7 +79,7 @@ func (l *Lease) joinWatcher() {
 }
 
 // replayEstablished notifies a lease of the watches that were established before it subscribed.
-func (l *Lease) replayEstablished(established core.Set) {
+func (l *Lease) replayEstablished(established core.Mask) {
 	for i := range l.set.Rule.N() {
 		if established.Has(i) && l.watcher != nil {
 			l.m.Notify(l.c.Now(), i, core.Wake{Kind: core.WakeStarted})

@@ -17,7 +17,7 @@ type Transport interface {
 	// Begin starts the calls to asynchronous stores and returns their indexes in calls. The driver
 	// makes the other calls with Send. Responses are delivered through [Driver.Finish] or, if observed
 	// is true (see [Owner]), through [Driver.FinishLater].
-	Begin(d *Driver, base context.Context, sent Sent, calls []core.Call, observed bool) core.Set
+	Begin(d *Driver, base context.Context, sent Sent, calls []core.Call, observed bool) core.Mask
 }
 
 // Reply is a store's response.

@@ -62,7 +62,7 @@ func (s *stores) Send(ctx context.Context, store int, _ *core.Request) driver.Re
 	}
 }
 
-func (s *stores) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Set {
+func (s *stores) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Mask {
 	return 0
 }
 

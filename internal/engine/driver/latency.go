@@ -17,7 +17,7 @@ type Latency struct {
 }
 
 // NewLatency returns a Latency for the given number of stores; see [core.Health] for preferred.
-func NewLatency(stores int, preferred core.Set) *Latency {
+func NewLatency(stores int, preferred core.Mask) *Latency {
 	return &Latency{stores: stores, estimates: core.Health{Preferred: preferred}}
 }
 

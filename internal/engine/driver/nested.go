@@ -13,7 +13,7 @@ type NestedResult struct {
 	Lost         bool         // Extend: too few members still have the vote
 	Failure      core.Failure // Acquire: why it was not granted
 	Share        core.Share   // Acquire: the votes of the attempt
-	Acknowledged core.Set     // Release: the members that responded
+	Acknowledged core.Mask    // Release: the members that responded
 	// Grant merges the members' grants conservatively. The mode is exclusive if any member cannot
 	// share. The reader count is the maximum, since a new reader reaches the members one at a time.
 	// The previous holder counts as expired if any member saw its vote expire.

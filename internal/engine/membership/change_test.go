@@ -16,10 +16,10 @@ import (
 // fakeStores is a transport to stores that have only the sets that they serve.
 type fakeStores struct {
 	mu     sync.Mutex
-	serves [2]core.Sets
+	serves [2]core.Fingerprints
 }
 
-func (f *fakeStores) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Set {
+func (f *fakeStores) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Mask {
 	return 0
 }
 
@@ -34,7 +34,7 @@ func (f *fakeStores) Send(_ context.Context, store int, r *core.Request) driver.
 
 func TestRunStopsAtAStoreOfAThirdSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stores := &fakeStores{serves: [2]core.Sets{core.SetsOf(1), core.SetsOf(9)}}
+		stores := &fakeStores{serves: [2]core.Fingerprints{core.FingerprintsOf(1), core.FingerprintsOf(9)}}
 		from, to, joint := side(t, "a", 1), side(t, "b", 2), side(t, "ab", 3)
 		r := Run(t.Context(), Config{
 			From: from, To: to, Joint: joint, Until: core.ChangeJoining, Transport: stores, Clock: clock.Go(),
@@ -46,7 +46,7 @@ func TestRunStopsAtAStoreOfAThirdSet(t *testing.T) {
 		if a, b := r.Stores[0], r.Stores[1]; !a.Old || a.New || a.Foreign || b.Old || !b.New || !b.Foreign {
 			t.Errorf("stores = %+v", r.Stores)
 		}
-		if !r.Finished || r.Conflict == nil || stores.serves[0] != core.SetsOf(1) {
+		if !r.Finished || r.Conflict == nil || stores.serves[0] != core.FingerprintsOf(1) {
 			t.Errorf("result = %+v, and the old store serves %v", r, stores.serves[0])
 		}
 	})

@@ -8,15 +8,20 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file decides when a running client reads the stage of a change: periodically, soon after a store has
+// rejected its set, and on request. Readings never overlap, so an older one cannot undo a newer one. [core.Locate]
+// decides where each reading puts the client. The Follower stops when the change is complete, or when the
+// program closes the stores that it needs.
+
 // Client is the part of a Locker that a [Follower] controls. Its methods are not called concurrently.
 type Client interface {
 	// MoveTo makes new operations use the set at a position, and notifies the leases. joint is the
 	// fingerprint of the joint set.
-	MoveTo(ctx context.Context, p core.Position, joint uint64)
+	MoveTo(ctx context.Context, p core.Position, joint core.Fingerprint)
 	// Announce refreshes the client's marker; see [core.MarkerPrefix]. It does not block.
 	Announce(ctx context.Context)
-	// Detached reports whether the program has closed the stores to which the client could move.
-	Detached(core.Position) bool
+	// StoresClosed reports whether the program has closed the stores to which the client could move from a position.
+	StoresClosed(core.Position) bool
 	// Finish releases the resources of the sets that the client will not use again.
 	Finish(ctx context.Context)
 }
@@ -125,7 +130,7 @@ func (f *Follower) run() {
 		close(done)
 		switch at := f.state.Position; {
 		case !f.Active(): // it was closed during the reading
-		case f.state.Done || f.client.Detached(at):
+		case f.state.Done || f.client.StoresClosed(at):
 			f.client.Finish(f.ctx)
 			f.cancel()
 		case at != core.PositionOld:
@@ -157,11 +162,12 @@ func (f *Follower) read() {
 		return
 	}
 	f.state.Observe(r.Location)
-	renamed := r.Joint != s.Sets.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
-	if renamed {
+	// The stores may know the joint set by its second fingerprint; see Stores.OtherJoint.
+	otherJointInUse := r.Joint != s.Sets.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
+	if otherJointInUse {
 		s.Sets.Joint, s.OtherJoint = r.Joint, s.Sets.Joint
 	}
-	if renamed || f.state.Position != before {
+	if otherJointInUse || f.state.Position != before {
 		f.client.MoveTo(f.ctx, f.state.Position, s.Sets.Joint)
 	}
 	f.mu.Lock()

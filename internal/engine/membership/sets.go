@@ -11,15 +11,20 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
+// This file relates the three sets of a change to each other. Each set numbers its members differently, so the
+// functions here express the old and the new set in the numbering of the joint set, which contains both, and
+// map members from one set to another. Stores are matched by name.
+
 // WriteQuorum returns the quorums of joint that may have acknowledged a value: those of the old
-// set, and those of the new set if it may have been opened. members are the sets that the stores
-// serve.
-func WriteQuorum(from, to Side, joint *topology.Set, members []core.Member) replica.Quorum {
+// set, and those of the new set if it may have been opened. responses has the sets that each store
+// serves.
+func WriteQuorum(from, to Side, joint *topology.Set, responses []core.SetsResponse) replica.Quorum {
 	_, old := from.Set.Within(joint)
 	_, new := to.Set.Within(joint)
-	opened := slices.ContainsFunc(members, func(m core.Member) bool { return m.Sets.Has(to.Fingerprint) || m.Sets.Committed() }) ||
-		new(func(i int) bool { return !members[i].Responded })
-	return func(has func(int) bool) bool { return old(has) || (opened && new(has)) }
+	showsOpening := func(r core.SetsResponse) bool { return r.Sets.Has(to.Fingerprint) || r.Sets.Committed() }
+	unresponsive := func(i int) bool { return !responses[i].Responded }
+	mayBeOpen := slices.ContainsFunc(responses, showsOpening) || new(unresponsive)
+	return func(has func(int) bool) bool { return old(has) || (mayBeOpen && new(has)) }
 }
 
 // CheckServers returns an error if two members of joint are the same server. Such a change could
@@ -57,9 +62,9 @@ func inQuery(name string) string {
 // Sets returns the rules and fingerprints of a change, with stores numbered as the members of joint.
 func Sets(from, to, joint Side) core.SetChangeConfig {
 	cfg := core.SetChangeConfig{From: from.Fingerprint, Joint: joint.Fingerprint, To: to.Fingerprint}
-	within := func(s *topology.Set) (core.Set, *core.Rule) {
+	within := func(s *topology.Set) (core.Mask, *core.Rule) {
 		members, isQuorum := s.Within(joint.Set)
-		return members, core.Tabulate(len(joint.Set.Members), func(votes core.Set) bool { return isQuorum(votes.Has) })
+		return members, core.Tabulate(len(joint.Set.Members), func(votes core.Mask) bool { return isQuorum(votes.Has) })
 	}
 	cfg.OldStores, cfg.Old = within(from.Set)
 	cfg.NewStores, cfg.New = within(to.Set)
@@ -67,10 +72,10 @@ func Sets(from, to, joint Side) core.SetChangeConfig {
 }
 
 // Sources returns, for each member of to, the members of from with which it shares a store.
-func Sources(from, to *topology.Set) []core.Set {
+func Sources(from, to *topology.Set) []core.Mask {
 	memberOf := map[string]int{}
 	eachLeaf(from, func(member int, name string) { memberOf[name] = member })
-	sources := make([]core.Set, len(to.Members))
+	sources := make([]core.Mask, len(to.Members))
 	eachLeaf(to, func(member int, name string) {
 		if source, shared := memberOf[name]; shared {
 			sources[member] = sources[member].With(source)

@@ -24,15 +24,15 @@ func side(t *testing.T, names string, fingerprint uint64) Side {
 func TestWriteQuorumExcludesUnopenedNewSet(t *testing.T) {
 	from, to, joint := side(t, "a", 1), side(t, "b", 2), side(t, "ab", 3)
 	for name, tc := range map[string]struct {
-		b    core.Member
+		b    core.SetsResponse
 		want bool
 	}{
-		"joined":  {core.Member{Responded: true, Sets: core.SetsOf(3)}, false},
-		"opened":  {core.Member{Responded: true, Sets: core.SetsOf(3, 2)}, true},
-		"unknown": {core.Member{}, true},
+		"joined":  {core.SetsResponse{Responded: true, Sets: core.FingerprintsOf(3)}, false},
+		"opened":  {core.SetsResponse{Responded: true, Sets: core.FingerprintsOf(3, 2)}, true},
+		"unknown": {core.SetsResponse{}, true},
 	} {
-		q := WriteQuorum(from, to, joint.Set, []core.Member{{Responded: true}, tc.b})
-		if old, got := q(core.Set(0b01).Has), q(core.Set(0b10).Has); !old || got != tc.want {
+		q := WriteQuorum(from, to, joint.Set, []core.SetsResponse{{Responded: true}, tc.b})
+		if old, got := q(core.Mask(0b01).Has), q(core.Mask(0b10).Has); !old || got != tc.want {
 			t.Errorf("%s: old = %v, new = %v, want true and %v", name, old, got, tc.want)
 		}
 	}

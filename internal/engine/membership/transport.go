@@ -10,14 +10,19 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
-// changeTransport adds the records of retired sets to a survey, and the quarantines to that of an
-// abandon. It also keeps a store's values complete while a change raises its fencing tokens.
+// This file extends the requests of a [core.SetChange] with those that involve lock values, which the state machine
+// does not know. It also reads quarantines for an abandon, which must know which stores may have lost data. To the
+// machine, each group of requests is one call with one response.
+
+// changeTransport adds the retirement records to a survey, and the quarantines to the survey of an
+// abandon. Raising a store's high-water mark normally marks its values as incomplete, as after data loss,
+// so the transport also keeps them marked as complete.
 type changeTransport struct {
 	driver.Transport
 	stores   *Stores
 	replicas *replica.Set
 	clock    clock.Clock
-	abandons bool
+	abandons bool // the run abandons the change
 
 	quarantine time.Duration // the shortest that a client of either set starts
 }
@@ -33,7 +38,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 	send()
 	if r.Verb == core.ReadSets && reply.Err == nil {
 		sets := reply.Response.Sets
-		reply.Response.Retired = t.stores.hasRecord(ctx, t.stores.Servers[store], sets, begin) || t.stores.isLeftover(ctx, store, sets, begin)
+		reply.Response.Retired = t.stores.hasRetirementRecord(ctx, t.stores.Servers[store], sets, begin) || t.stores.isLeftover(ctx, store, sets, begin)
 		if t.abandons {
 			return t.addQuarantine(ctx, store, *r, reply)
 		}
@@ -46,7 +51,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Request, reply driver.Reply) driver.Reply {
 	sets := reply.Response.Sets
 	r.Verb = core.ReadStep
-	if !sets.Has(r.Set) {
+	if !sets.Has(r.Set) { // the store does not serve the set of the survey, so try the old one
 		r.Set = t.stores.Sets.From
 	}
 	if !sets.Has(r.Set) {

@@ -13,17 +13,22 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
+// This file performs the work that a [core.SetChange] hands to its caller: it prepares the added stores, copies the
+// lock values, readmits outdated stores and writes the retirement records. Only a failed copy can stop the change,
+// because the new set would lack values. For the rest, the state machine learns which stores succeeded, or
+// continues without the result.
+
 // work is one piece of [core.ChangeWork].
 type work struct {
-	kind       core.ChangeWork
-	stores     core.Set      // the stores that it concerns
-	responsive core.Set      // the stores that it may wait for
-	members    []core.Member // from the last survey
+	kind      core.ChangeWork
+	stores    core.Mask           // the stores that it concerns
+	usable    core.Mask           // the stores that it may wait for
+	responses []core.SetsResponse // from the last survey
 }
 
 // perform does the work and returns the stores for which it succeeded. An error means that the
 // change cannot continue without it.
-func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
+func (c *change) perform(ctx context.Context, w work) (core.Mask, error) {
 	switch w.kind {
 	case core.WorkInit:
 		return c.initAdded(ctx, w), nil
@@ -35,7 +40,7 @@ func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
 	case core.WorkReadmit:
 		return c.readmit(ctx, w), nil
 	}
-	c.record(ctx, w)
+	c.retire(ctx, w)
 	return w.stores, nil
 }
 
@@ -46,17 +51,17 @@ func (c *change) perform(ctx context.Context, w work) (core.Set, error) {
 // after the quarantine began, the new set is not open yet, so those votes belong to joint clients. The old
 // stores protect their locks, and the votes expire during the wait that precedes the opening. initAdded
 // therefore reads the quarantines, then checks the old set, and ends only the quarantines that it read.
-func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
+func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	added := *c.Recovery
 	added.Stores = pick(c.Recovery.Stores, w.stores)
-	end := added.PrepareInit(ctx)
-	oldServed := func(members []core.Member) bool {
-		return c.Stores.Sets.Old.Met(configuredFor(members, c.From.Fingerprint))
+	endQuarantines := added.PrepareInit(ctx)
+	oldServed := func(responses []core.SetsResponse) bool {
+		return c.Stores.Sets.Old.Met(serving(responses, c.From.Fingerprint))
 	}
-	if !oldServed(c.Stores.read(ctx, c.old&w.responsive, oldServed)) {
+	if !oldServed(c.Stores.read(ctx, c.old&w.usable, oldServed)) {
 		return 0
 	}
-	voting = succeeded(w.stores, added.Apply(ctx, nil, end))
+	voting = succeeded(w.stores, added.Apply(ctx, nil, endQuarantines))
 
 	values := c.replicas(w)
 	values.WriteQuorum = func(context.Context) replica.Quorum { return c.oldQuorum }
@@ -68,9 +73,9 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Set) {
 }
 
 // readmit makes stores serve the joint set after a new quarantine, and returns those that do.
-func (c *change) readmit(ctx context.Context, w work) (readmitted core.Set) {
+func (c *change) readmit(ctx context.Context, w work) (readmitted core.Mask) {
 	for i, s := range c.Recovery.Stores {
-		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.members[i].Sets) == nil {
+		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.responses[i].Sets) == nil {
 			readmitted = readmitted.With(i)
 		}
 	}
@@ -80,12 +85,12 @@ func (c *change) readmit(ctx context.Context, w work) (readmitted core.Set) {
 // recordAttempts is how often a record is sent to a store.
 const recordAttempts = 2
 
-// record records the sets that the change has retired. Records only help clients and stores to catch
+// retire records the sets that the change has retired. Records only help clients and stores to catch
 // up, so the change continues without them.
-func (c *change) record(ctx context.Context, w work) {
-	set, retired := c.To.Fingerprint, []uint64{c.From.Fingerprint, c.Joint.Fingerprint}
+func (c *change) retire(ctx context.Context, w work) {
+	set, retired := c.To.Fingerprint, []core.Fingerprint{c.From.Fingerprint, c.Joint.Fingerprint}
 	if c.Until == core.ChangeOld {
-		set, retired = c.From.Fingerprint, []uint64{core.Abandoned(c.Joint.Fingerprint)}
+		set, retired = c.From.Fingerprint, []core.Fingerprint{core.Abandoned(c.Joint.Fingerprint)}
 	}
 	write := func(ctx context.Context, s Server) (_ struct{}, err error) {
 		for range recordAttempts {
@@ -113,13 +118,13 @@ func (c *change) replicas(w work) *replica.Set {
 	all := c.Replicas
 	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
 	set.WriteQuorum = func(ctx context.Context) replica.Quorum {
-		members := c.Stores.read(ctx, w.responsive, func([]core.Member) bool { return false })
-		return WriteQuorum(c.From, c.To, c.Joint.Set, members)
+		responses := c.Stores.read(ctx, w.usable, func([]core.SetsResponse) bool { return false })
+		return WriteQuorum(c.From, c.To, c.Joint.Set, responses)
 	}
 	for i, store := range all.Stores {
 		switch {
 		case store == nil: // it keeps no values
-		case !w.responsive.Has(i):
+		case !w.usable.Has(i):
 			store = &unresponsive{Store: store}
 		case w.kind == core.WorkInit && c.old.Has(i):
 			store = c.Stores.values(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
@@ -144,7 +149,7 @@ func (u *unresponsive) Epoch(ctx context.Context) (replica.Epoch, error) {
 }
 
 // pick returns the elements whose indexes are in stores.
-func pick[S any](all []S, stores core.Set) (picked []S) {
+func pick[S any](all []S, stores core.Mask) (picked []S) {
 	for i, s := range all {
 		if stores.Has(i) {
 			picked = append(picked, s)
@@ -154,7 +159,7 @@ func pick[S any](all []S, stores core.Set) (picked []S) {
 }
 
 // succeeded returns the stores without an error. errs has one element for each of stores, in order.
-func succeeded(stores core.Set, errs []error) (ok core.Set) {
+func succeeded(stores core.Mask, errs []error) (ok core.Mask) {
 	for i := 0; len(errs) > 0; i++ {
 		if stores.Has(i) {
 			if errs[0] == nil {

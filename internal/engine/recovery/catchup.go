@@ -11,12 +11,17 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
+// This file updates stores that have missed a membership change, and therefore reject the client's set. A rejection
+// starts a run in the background. The run reads which sets the stores serve, looks for retirement records, and
+// sends the updates that [core.CatchUp] finds safe. A store that has missed the end of a change is readmitted
+// through a quarantine, because an outdated client may have recovered it from data loss unsafely.
+
 // CatchUp updates stores that missed a membership change, as determined by [core.CatchUp].
 type CatchUp struct {
 	Client *Client
 	Change *core.SetChangeConfig // nil unless the client uses a joint set
 	// IsRetired reports whether a leaf, which serves the client's set, records that set is retired.
-	IsRetired func(ctx context.Context, leaf int, set uint64) bool
+	IsRetired func(ctx context.Context, leaf int, set core.Fingerprint) bool
 
 	mu      sync.Mutex
 	closed  bool
@@ -62,30 +67,30 @@ func (s *CatchUp) Close() {
 // Run makes stores that missed a membership change serve the current set.
 func (s *CatchUp) Run(ctx context.Context) {
 	c, leaves := s.Client, s.Client.Stores
-	met := func(votes core.Set) bool { return c.Set.IsQuorum(votes.Has) }
+	isQuorum := func(votes core.Mask) bool { return c.Set.IsQuorum(votes.Has) }
 	before := c.ServedSets(ctx, leaves)
-	for range 3 { // update the lagging stores, then clear the marker on the others
+	for range 3 { // update the lagging stores, then clear the behind flag on the others
 		now := c.ServedSets(ctx, leaves)
-		strays := core.Strays(met, c.Request.Set, s.Change, now)
-		obsolete := s.obsolete(ctx, now, strays)
-		orders := core.CatchUp(met, c.Request.Set, c.OldFingerprint, before, now, obsolete)
+		foreign := core.ForeignStores(isQuorum, c.Request.Set, s.Change, now)
+		retired := s.servingRetiredSet(ctx, now, foreign)
+		updates := core.CatchUp(isQuorum, c.Request.Set, c.OldFingerprint, before, now, retired)
 		var lagging []Store
 		todo := map[string]*core.ServeRequest{}
-		for i := range orders {
-			if orders[i].To.N > 0 {
+		for i := range updates {
+			if !updates[i].To.IsEmpty() {
 				lagging = append(lagging, leaves[i])
-				todo[leaves[i].Name()] = &orders[i]
+				todo[leaves[i].Name()] = &updates[i]
 			}
 		}
 		if len(lagging) == 0 || ctx.Err() != nil {
 			return
 		}
 		fanout.All(ctx, readmitRequests*c.Request.Limit, lagging, func(ctx context.Context, m Store) (struct{}, error) {
-			order := todo[m.Name()] // the next read reveals a failure
-			if order.To.Has(core.Readmitting(c.Request.Set)) {
-				return struct{}{}, c.Readmit(ctx, m, order.From)
+			update := todo[m.Name()] // the next read reveals a failure
+			if update.To.Has(core.Readmitting(c.Request.Set)) {
+				return struct{}{}, c.Readmit(ctx, m, update.From)
 			}
-			return struct{}{}, m.Serve(ctx, c.Request, order)
+			return struct{}{}, m.Serve(ctx, c.Request, update)
 		})
 		before = now
 	}
@@ -96,43 +101,45 @@ const readmitRequests = 4
 
 // Readmit quarantines a store that serves outdated sets, and makes it serve the client's set; see
 // [core.Readmitting].
-func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Sets) error {
+func (c *Client) Readmit(ctx context.Context, s Store, outdated core.Fingerprints) error {
 	r := c.Request
 	r.Set = core.Readmitting(r.Set)
-	between := core.SetsOf(r.Set)
-	if outdated == between {
-		outdated = core.SetsOf(c.Request.Set) // a sharded store may have applied the last step in part
+	readmitting := core.FingerprintsOf(r.Set)
+	if outdated == readmitting { // an earlier readmission was interrupted
+		outdated = core.FingerprintsOf(c.Request.Set) // a sharded store may have applied the last step in part
 	}
 	_, err := fanout.One(ctx, readmitRequests*r.Limit, s, func(ctx context.Context) (a core.Response, err error) {
-		if err = s.Serve(ctx, r, &core.ServeRequest{From: outdated, To: between}); err == nil {
+		if err = s.Serve(ctx, r, &core.ServeRequest{From: outdated, To: readmitting}); err == nil {
 			a, err = s.ReadStep(ctx, r)
 		}
 		if err == nil {
-			err = s.Raise(ctx, r, core.RaiseRequest{Quarantine: a.Step.Quarantine, Forgotten: true})
+			err = s.Raise(ctx, r, core.StartQuarantine(a.Step.Quarantine))
 		}
 		if err == nil {
-			err = s.Serve(ctx, r, &core.ServeRequest{From: between, To: core.SetsOf(c.Request.Set)})
+			err = s.Serve(ctx, r, &core.ServeRequest{From: readmitting, To: core.FingerprintsOf(c.Request.Set)})
 		}
 		return a, err
 	})
 	return err
 }
 
-// obsolete returns the strays that serve a retired set. A store of an unrelated deployment is never
-// among them.
-func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays core.Set) (stores core.Set) {
+// servingRetiredSet returns those of the foreign stores that serve a retired set, or whose readmission was
+// interrupted. A store of an unrelated deployment is never among them, because only the records of stores
+// that serve the client's set count.
+func (s *CatchUp) servingRetiredSet(ctx context.Context, responses []core.SetsResponse, foreign core.Mask) (stores core.Mask) {
 	own := s.Client.Request.Set
-	retired := func(set uint64) bool {
-		keys := []uint64{set, core.Abandoned(set), core.Readmitting(set), core.Abandoned(core.Readmitting(set))} // Readmitting is its own inverse
-		for leaf, m := range members {
-			if m.Sets.Has(own) && slices.ContainsFunc(keys, func(key uint64) bool { return s.IsRetired(ctx, leaf, key) }) {
+	isRetired := func(set core.Fingerprint) bool {
+		keys := core.RetirementKeys(set)
+		for leaf, r := range responses {
+			if r.Sets.Has(own) && slices.ContainsFunc(keys, func(key core.Fingerprint) bool { return s.IsRetired(ctx, leaf, key) }) {
 				return true
 			}
 		}
 		return false
 	}
-	for i, m := range members {
-		if strays.Has(i) && (m.Sets.Has(core.Readmitting(own)) || slices.ContainsFunc(m.Sets.Of[:m.Sets.N], retired)) {
+	for i, r := range responses {
+		interrupted := r.Sets.Has(core.Readmitting(own))
+		if foreign.Has(i) && (interrupted || slices.ContainsFunc(r.Sets.All(), isRetired)) {
 			stores = stores.With(i)
 		}
 	}
@@ -140,14 +147,14 @@ func (s *CatchUp) obsolete(ctx context.Context, members []core.Member, strays co
 }
 
 // ServedSets returns the sets that each store serves.
-func (c *Client) ServedSets(ctx context.Context, leaves []Store) []core.Member {
-	replies := fanout.All(ctx, c.Request.Limit, leaves, func(ctx context.Context, m Store) (core.Sets, error) {
+func (c *Client) ServedSets(ctx context.Context, leaves []Store) []core.SetsResponse {
+	replies := fanout.All(ctx, c.Request.Limit, leaves, func(ctx context.Context, m Store) (core.Fingerprints, error) {
 		a, err := m.ReadSets(ctx, c.Request)
 		return a.Sets, err
 	})
-	members := make([]core.Member, len(leaves))
+	responses := make([]core.SetsResponse, len(leaves))
 	for i, a := range replies {
-		members[i] = core.Member{Responded: a.Err == nil, Sets: a.Value}
+		responses[i] = core.SetsResponse{Responded: a.Err == nil, Sets: a.Value}
 	}
-	return members
+	return responses
 }

@@ -10,11 +10,11 @@ import (
 
 func TestCatchUpMovesALaggingStoreOnlyAfterAChange(t *testing.T) {
 	const set, old, retired = 7, 3, 4
-	for name, tc := range map[string]struct{ first, others, want core.Sets }{
-		"the store missed a change":        {core.SetsOf(old), core.SetsOf(set, ^uint64(set)), core.SetsOf(set)},
-		"the store belongs to another set": {core.SetsOf(old), core.SetsOf(set), core.SetsOf(old)},
-		"the store serves a retired set":   {core.SetsOf(retired), core.SetsOf(set), core.SetsOf(set)},
-		"the next change has begun":        {core.SetsOf(retired), core.SetsOf(set, 9), core.SetsOf(retired)},
+	for name, tc := range map[string]struct{ first, others, want core.Fingerprints }{
+		"the store missed a change":        {core.FingerprintsOf(old), core.FingerprintsOf(set, ^uint64(set)), core.FingerprintsOf(set)},
+		"the store belongs to another set": {core.FingerprintsOf(old), core.FingerprintsOf(set), core.FingerprintsOf(old)},
+		"the store serves a retired set":   {core.FingerprintsOf(retired), core.FingerprintsOf(set), core.FingerprintsOf(set)},
+		"the next change has begun":        {core.FingerprintsOf(retired), core.FingerprintsOf(set, 9), core.FingerprintsOf(retired)},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)

@@ -105,7 +105,7 @@ func (c *Client) Quarantine(ctx context.Context, s Store) error {
 	if err != nil || a.Step.Quarantine != "" {
 		return err
 	}
-	return s.Raise(ctx, c.slowRequest(), core.RaiseRequest{Forgotten: true})
+	return s.Raise(ctx, c.slowRequest(), core.StartQuarantine(""))
 }
 
 // Apply runs op concurrently for the named stores or, without names, for all that have a record.

@@ -27,7 +27,7 @@ type fakeStore struct {
 
 	mu     sync.Mutex
 	step   core.StepReading
-	sets   core.Sets
+	sets   core.Fingerprints
 	err    error
 	gate   chan struct{} // if set, ReadStep waits for it and ignores its context
 	scan   func() (int64, error)
@@ -144,6 +144,6 @@ func (f *fixture) Send(ctx context.Context, store int, r *core.Request) driver.R
 	return driver.Reply{Response: a, Err: err}
 }
 
-func (f *fixture) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Set {
+func (f *fixture) Begin(*driver.Driver, context.Context, driver.Sent, []core.Call, bool) core.Mask {
 	return 0
 }

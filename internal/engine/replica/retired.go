@@ -19,7 +19,7 @@ const (
 	retiredRetention = 400 * 24 * time.Hour
 )
 
-func retiredKey(set uint64) string { return fmt.Sprintf("%s%016x", retiredPrefix, set) }
+func retiredKey(set core.Fingerprint) string { return fmt.Sprintf("%s%016x", retiredPrefix, set) }
 
 // IsReserved reports whether the value of a key belongs to this package and not to a lock or a job.
 func IsReserved(key string) bool { return key == RecordKey || strings.HasPrefix(key, retiredPrefix) }
@@ -27,7 +27,7 @@ func IsReserved(key string) bool { return key == RecordKey || strings.HasPrefix(
 func isUserKey(key string) bool { return !IsReserved(key) }
 
 // Retire records in a store that sets are retired.
-func Retire(ctx context.Context, s Store, sets []uint64) error {
+func Retire(ctx context.Context, s Store, sets []core.Fingerprint) error {
 	until := time.Now().Add(retiredRetention).Unix()
 	record := core.Value{Version: core.Version{Token: until, Seq: 1}, Text: "retired", Until: until}
 	for _, set := range sets {
@@ -43,7 +43,7 @@ func Retire(ctx context.Context, s Store, sets []uint64) error {
 }
 
 // IsRetired reports whether a store records that a set is retired.
-func IsRetired(ctx context.Context, s Store, set uint64) (bool, error) {
+func IsRetired(ctx context.Context, s Store, set core.Fingerprint) (bool, error) {
 	a, err := read(ctx, s, retiredKey(set))
 	return a.Value != core.Value{}, err
 }

@@ -54,7 +54,7 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordReader, inUse bool) (core.Response, error) {
 	unknown := core.Response{Step: core.StepReading{Quarantine: "not begun"}, Left: e.MaxTTL}
 	if s.HasSets() && !inUse {
-		if a, err := s.ReadSets(ctx, r); err != nil || a.Sets.N == 0 {
+		if a, err := s.ReadSets(ctx, r); err != nil || a.Sets.IsEmpty() {
 			return unknown, err
 		}
 	}
@@ -71,7 +71,7 @@ func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 	if e.Set.Nested() {
 		return // each nested set has a separate rule
 	}
-	var voting, failed core.Set
+	var voting, failed core.Mask
 	others := false
 	for i, s := range states {
 		others = others || s.Mismatch
@@ -102,7 +102,7 @@ func (e Evaluator) skipUnused(states []Store) {
 	if !e.TrustsUnused || e.Set.Nested() {
 		return
 	}
-	var unused core.Set
+	var unused core.Mask
 	for i, s := range states {
 		switch {
 		case s.Mismatch:

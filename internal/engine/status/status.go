@@ -63,8 +63,8 @@ type keyState struct {
 
 // tally combines the states of a set's leaves according to its strategy and those of nested sets.
 func tally(set *topology.Set, states []Store) keyState {
-	var free core.Set
-	votes := map[string]core.Set{} // by owner
+	var free core.Mask
+	votes := map[string]core.Mask{} // by owner
 	for i, m := range set.Members {
 		var t keyState
 		if from, to := set.Span(i); m.Set != nil {
@@ -146,7 +146,7 @@ func (s Store) recovered() bool {
 // spare returns how many of the working stores may fail. states has one element for
 // each leaf of the set.
 func spare(set *topology.Set, states []Store, works func(Store) bool) int {
-	var voting core.Set
+	var voting core.Mask
 	failures := make([]int, len(set.Members)) // leaf failures needed to disable each member
 	for i, m := range set.Members {
 		if from, to := set.Span(i); m.Set != nil {

@@ -66,7 +66,7 @@ func (r record) ReadStep(context.Context, core.Request) (core.Response, error) {
 
 func (r record) ReadSets(context.Context, core.Request) (a core.Response, _ error) {
 	if r.reading != nil {
-		a.Sets = core.SetsOf(1)
+		a.Sets = core.FingerprintsOf(1)
 	}
 	return a, nil
 }

@@ -66,9 +66,9 @@ func (s *Set) Ranking(key string) core.Ranking {
 }
 
 // Preferred returns the members that only a costlier one can replace in a quorum.
-func (s *Set) Preferred() (preferred core.Set) {
+func (s *Set) Preferred() (preferred core.Mask) {
 	for i, m := range s.Members {
-		var asCheap core.Set
+		var asCheap core.Mask
 		for j, other := range s.Members {
 			if j != i && other.Cost <= m.Cost {
 				asCheap = asCheap.With(j)

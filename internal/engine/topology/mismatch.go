@@ -17,10 +17,10 @@ import (
 // Difference describes how the sets that a store serves differ from s with the given MaxTTL. A store
 // knows only their fingerprints, so Difference compares those with the fingerprints of common
 // misconfigurations, including the strategies in alternatives.
-func (s *Set) Difference(served core.Sets, maxTTL time.Duration, alternatives []string) string {
+func (s *Set) Difference(served core.Fingerprints, maxTTL time.Duration, alternatives []string) string {
 	unknown := "the stores, their names (?name= in a DSN), the strategy or MaxTTL differ"
-	if served.N == 2 {
-		if served.Of[0] != ^served.Of[1] { // a complement only marks a finished change that some store missed
+	if served.Len() == 2 {
+		if !served.HasBehindFlag() { // the flag belongs to a finished change
 			return "a membership change is in progress, and this client does not have the new set"
 		}
 		unknown = "the set of stores has changed, and this client does not have the current one"
@@ -28,7 +28,7 @@ func (s *Set) Difference(served core.Sets, maxTTL time.Duration, alternatives []
 	if s.Nested() {
 		return unknown
 	}
-	if served.N == 1 && len(s.Members) <= maxSubsetMembers { // likelySets rules out the other common causes
+	if served.Len() == 1 && len(s.Members) <= maxSubsetMembers { // likelySets rules out the other common causes
 		unknown = "probably configured for a set with a store that this client does not list, or lists under another name (?name= in a DSN)"
 	}
 	for _, other := range s.likelySets(maxTTL, alternatives) {
@@ -43,14 +43,14 @@ var servedText = regexp.MustCompile(`^it serves the sets? ([0-9a-f]{16})(?: and 
 
 // ParseServed returns the sets that the reason for a mismatch names, if any. It exists only for
 // released store modules, which report them in this text and do not call [core.AttachSets].
-func ParseServed(reason string) core.Sets {
+func ParseServed(reason string) core.Fingerprints {
 	found := servedText.FindStringSubmatch(reason)
 	if found == nil {
-		return core.Sets{}
+		return core.Fingerprints{}
 	}
 	first, _ := strconv.ParseUint(found[1], 16, 64)
 	second, _ := strconv.ParseUint(cmp.Or(found[2], found[1]), 16, 64)
-	return core.SetsOf(first, second)
+	return core.FingerprintsOf(first, second)
 }
 
 // maxSubsetMembers is the size of the largest set whose subsets are among its likely sets.

@@ -46,7 +46,7 @@ type Set struct {
 // Strategy defines the quorums of a set.
 type Strategy struct {
 	fmt.Stringer
-	Met    func(core.Set) bool
+	Met    func(core.Mask) bool
 	ByName bool // the strategy identifies members by name, so their order is irrelevant
 }
 
@@ -108,7 +108,7 @@ func (s *Set) tabulate(strategy Strategy) (err error) {
 }
 
 // names returns the names of some members as {a, b}.
-func (s *Set) names(members core.Set) string {
+func (s *Set) names(members core.Mask) string {
 	var names []string
 	for i, m := range s.Members {
 		if members.Has(i) {
@@ -133,7 +133,7 @@ func (s *Set) isQuorum(has func(int) bool, offset int) bool { return s.Rule.Met(
 // CountMembers returns the number of members that vote if the leaves that satisfy has do.
 func (s *Set) CountMembers(has func(leaf int) bool) int { return s.voting(has, 0).Len() }
 
-func (s *Set) voting(has func(int) bool, offset int) (votes core.Set) {
+func (s *Set) voting(has func(int) bool, offset int) (votes core.Mask) {
 	for i, m := range s.Members {
 		leaf := offset + s.first[i]
 		var voted bool
@@ -151,7 +151,7 @@ func (s *Set) voting(has func(int) bool, offset int) (votes core.Set) {
 
 // Within maps s onto joint, a flat set that contains all its leaves by name. It returns the
 // members of joint that belong to s, and [Set.IsQuorum] in terms of the members of joint.
-func (s *Set) Within(joint *Set) (members core.Set, isQuorum func(has func(member int) bool) bool) {
+func (s *Set) Within(joint *Set) (members core.Mask, isQuorum func(has func(member int) bool) bool) {
 	index := make([]int, len(s.Leaves))
 	for i, leaf := range s.Leaves {
 		index[i] = slices.IndexFunc(joint.Members, func(m Member) bool { return m.Name == leaf.Name })

@@ -30,11 +30,11 @@ func majority(t *testing.T, members ...Member) *Set {
 func asMember(s *Set) Member { return Member{Name: s.Name, Set: s} }
 
 func TestUnsafeStrategiesAreRejected(t *testing.T) {
-	for name, met := range map[string]func(core.Set) bool{
-		"disjoint quorums": func(s core.Set) bool { return s.Len() >= 1 },
-		"not monotonic":    func(s core.Set) bool { return s.Len() == 2 },
-		"never met":        func(core.Set) bool { return false },
-		"panics":           func(core.Set) bool { panic("bug") },
+	for name, met := range map[string]func(core.Mask) bool{
+		"disjoint quorums": func(s core.Mask) bool { return s.Len() >= 1 },
+		"not monotonic":    func(s core.Mask) bool { return s.Len() == 2 },
+		"never met":        func(core.Mask) bool { return false },
+		"panics":           func(core.Mask) bool { panic("bug") },
 	} {
 		if _, err := New(Strategy{Stringer: text(name), Met: met}, stores("a b c")); err == nil {
 			t.Errorf("%s: New succeeded", name)
@@ -60,7 +60,7 @@ func TestLeavesOfNestedSetsAreNumberedDepthFirst(t *testing.T) {
 
 func TestSubsetQuorumIsMappedByMemberName(t *testing.T) {
 	members, isQuorum := majority(t, stores("e a c")...).Within(majority(t, stores("a b c d e")...))
-	if members != 0b10101 || !isQuorum(core.Set(0b10001).Has) || isQuorum(core.Set(0b01011).Has) {
+	if members != 0b10101 || !isQuorum(core.Mask(0b10001).Has) || isQuorum(core.Mask(0b01011).Has) {
 		t.Errorf("members = %b, or the quorums are wrong", members)
 	}
 }

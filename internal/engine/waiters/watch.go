@@ -40,7 +40,7 @@ const (
 // watch is the state shared by a key's listeners.
 type watch struct {
 	listeners  map[string]Waiter // by digest
-	active     core.Set          // stores whose watch is established
+	active     core.Mask         // stores whose watch is established
 	cancel     func()            // ends the watches; nil where there are none
 	idleTimer  *time.Timer       // calls cancel after watchIdleTimeout
 	generation uint64
@@ -80,7 +80,7 @@ func (r *Registry) Watches() bool { return len(r.watchers) > 0 }
 // Listen subscribes w to changes of its key, starting the watches if necessary. holds
 // distinguishes a holder from a waiter. active is the set of stores whose watch is already
 // established, for which w gets no WakeStarted. The caller may hold w's lock.
-func (r *Registry) Listen(w Waiter, holds bool) (active core.Set) {
+func (r *Registry) Listen(w Waiter, holds bool) (active core.Mask) {
 	if len(r.watchers) == 0 {
 		return 0
 	}
@@ -112,7 +112,7 @@ func (r *Registry) Listen(w Waiter, holds bool) (active core.Set) {
 
 // ListenIfWatched is like Listen, but does nothing and returns false unless the key is already
 // watched.
-func (r *Registry) ListenIfWatched(w Waiter) (listens bool, active core.Set) {
+func (r *Registry) ListenIfWatched(w Waiter) (listens bool, active core.Mask) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := r.keys[w.Key()]

@@ -1,0 +1,80 @@
+package core
+
+// This file decides how a sharded store, such as a Redis Cluster, applies a [ServeRequest]. Each shard has
+// its own fingerprints, so the update is not atomic. The store reports the sets of its first shard and
+// updates that shard last. Other shards diverge if they lose their data, or if an update is interrupted and
+// a different one follows.
+//
+// In general, a diverged shard is overwritten only if that admits no client that it now rejects, or if a
+// quarantine or a new wait for the store follows. "The wait" is the MaxTTL for which a store must have
+// rejected the old set before the new set is opened (rule 2 in set_change_rules.go).
+
+// ShardAction is what a sharded store does with a shard that has rejected a [ServeRequest].
+type ShardAction uint8
+
+// The actions.
+const (
+	ShardReject ShardAction = iota // reject the request
+	ShardUpdate                    // update the shard from the sets that it serves
+	ShardKeep                      // leave the shard alone, and update the others
+)
+
+// ForShard returns the action for a shard that serves neither r.From nor r.To, in a store whose first
+// shard serves r.From.
+//
+// A commit succeeds only if every shard has kept the store's stamp, which proves that none has served the
+// old set since. After a rejection, the [SetChange] renews the nonce. That may overwrite shards, because it
+// restarts the wait for the store.
+func (r ServeRequest) ForShard(shard Fingerprints) ShardAction {
+	from, to := r.From.stamp(), r.To.stamp()
+	joint, addsFirstStamp := r.addsFirstStamp()
+	switch {
+	case shard.IsEmpty(): // it will be quarantined
+		return ShardUpdate
+	case to == 0 && from == 0:
+		return r.forShardWithoutStamps(shard)
+	case to == 0: // the request opens the new set or restores the old one
+		return updateIf(shard.acceptsClientsOf(r.To))
+	case from.nonce() == to.nonce(): // the request is a commit, and the shard lacks the stamp
+		return ShardReject
+	case !addsFirstStamp: // the store gets a new nonce or only now joins, so the wait for it starts afterwards
+		return ShardUpdate
+	}
+	// The wait for the store continues, so a shard that may have served the old set must not get the stamp.
+	switch joined := shard.servesOnly(joint); {
+	case r.To.Committed():
+		return updateIf(joined)
+	case joined && !shard.Committed():
+		return ShardUpdate
+	}
+	return ShardKeep // the commit will be rejected
+}
+
+// addsFirstStamp reports whether r adds a stamp to a store that serves just the joint set, and returns that set.
+func (r ServeRequest) addsFirstStamp() (joint Fingerprint, ok bool) {
+	joint, single := r.From.single()
+	return joint, single && r.To.Has(joint) && r.To.stamp() != 0
+}
+
+// forShardWithoutStamps is ForShard for a request in which neither side has a stamp.
+func (r ServeRequest) forShardWithoutStamps(shard Fingerprints) ShardAction {
+	onlyAddsSet := r.To.acceptsClientsOf(r.From)
+	shardIsAhead := shard.overlaps(r.To) && !shard.acceptsClientsOf(r.To)
+	leavesAllSets := !r.To.overlaps(r.From) // as in a readmission
+	switch {
+	case r.From.Len() == 2 && shard.Committed(): // the shard's commit was renewed while the new set was being opened
+		return updateIf(shard.overlaps(r.From))
+	case onlyAddsSet && shardIsAhead: // the first shard is only catching up with this one
+		return ShardKeep
+	case leavesAllSets && shard.overlaps(r.From):
+		return ShardUpdate
+	}
+	return updateIf(shard.acceptsClientsOf(r.To))
+}
+
+func updateIf(safe bool) ShardAction {
+	if safe {
+		return ShardUpdate
+	}
+	return ShardReject
+}
