@@ -23,7 +23,7 @@ var errLeftovers error = &specificError{
 // blockedByLeftovers reports whether an attempt that was rejected might have had a quorum without
 // the Locker's leftover votes. The caller holds no driver's lock.
 func (b *backend) blockedByLeftovers(rejection *OpError) bool {
-	var contended, own core.Set
+	var contended, own core.Mask
 	for i, v := range rejection.Votes {
 		if v.Outcome == OutcomeContended {
 			contended = contended.With(i)
@@ -58,27 +58,27 @@ func namesOtherHolder(v Vote, label string) bool {
 }
 
 // leftovers returns the stores that may still have a vote after the lease's acquisition or release has failed.
-func (l *Lease) leftovers() core.Set {
+func (l *Lease) leftovers() core.Mask {
 	l.d.Lock()
 	defer l.d.Unlock()
 	return l.leftoverStores()
 }
 
 // leftoverStores is leftovers for a caller that holds the driver's lock.
-func (l *Lease) leftoverStores() core.Set {
+func (l *Lease) leftoverStores() core.Mask {
 	releaseFailed := l.release != nil && l.release.completed() && errors.Is(l.release.err, ErrNoQuorum)
 	if l.machine.Stage() != core.StageFailed && !releaseFailed {
 		return 0
 	}
 	if l.abandoned != 0 {
-		return core.Set(l.releasing.Load()) & l.abandoned
+		return core.Mask(l.releasing.Load()) & l.abandoned
 	}
-	return core.Set(l.releasing.Load()) // a later acknowledgement may have overtaken the rejection
+	return core.Mask(l.releasing.Load()) // a later acknowledgement may have overtaken the rejection
 }
 
 // unacknowledged returns the stores that have yet to acknowledge the lease's release or rollback.
 // The caller holds the driver's lock.
-func (l *Lease) unacknowledged() core.Set {
+func (l *Lease) unacknowledged() core.Mask {
 	return core.Full(len(l.backend().set.members)) &^ l.machine.Quorum().ReleaseState().Responded
 }
 
@@ -99,7 +99,7 @@ func (l *Lease) rememberLeftovers() {
 type leftover struct {
 	backend *backend
 	label   string
-	stores  core.Set
+	stores  core.Mask
 	until   clock.Instant // when they have expired
 }
 

@@ -83,7 +83,7 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 		}
 	}
 	var err error
-	c.shape, err = topology.New(topology.Strategy{Stringer: s, ByName: byName, Met: func(v core.Set) bool { return s.Met(Votes(v), n) }}, described)
+	c.shape, err = topology.New(topology.Strategy{Stringer: s, ByName: byName, Met: func(v core.Mask) bool { return s.Met(Votes(v), n) }}, described)
 	if _, isJoint := s.(joint); err == nil && !isJoint { // the two parts of a Joint set have been checked
 		err = c.shape.CheckDomains(allowed)
 	}
@@ -196,8 +196,8 @@ func (c *CombinedStore) Limits() Limits {
 }
 
 // retryingMembers returns the members whose client library may send a request twice.
-func (c *CombinedStore) retryingMembers() core.Set {
-	var set core.Set
+func (c *CombinedStore) retryingMembers() core.Mask {
+	var set core.Mask
 	for i, m := range c.members {
 		if m.Limits().Doubles {
 			set = set.With(i)
@@ -276,7 +276,7 @@ func (c *CombinedStore) explain(err error) error {
 		c.differences.Store(served, text)
 	}
 	explained := *refused
-	explained.Reason, explained.served = text.(string), core.Sets{} // an enclosing set must not explain it again
+	explained.Reason, explained.served = text.(string), core.Fingerprints{} // an enclosing set must not explain it again
 	return &explained
 }
 

@@ -287,7 +287,7 @@ func (b *backend) inspectValues(ctx context.Context, s *Status) {
 // unused store to this set, which a status check with a mistaken configuration must not do.
 func (b *backend) inUse(ctx context.Context, stores []recovery.Store) bool {
 	used := b.seenInUse.Load() ||
-		slices.ContainsFunc(b.recovery.ServedSets(ctx, stores), func(m core.Member) bool { return !m.Responded || m.Sets.N > 0 })
+		slices.ContainsFunc(b.recovery.ServedSets(ctx, stores), func(m core.SetsResponse) bool { return !m.Responded || !m.Sets.IsEmpty() })
 	if used {
 		b.seenInUse.Store(true)
 	}

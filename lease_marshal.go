@@ -69,7 +69,7 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 		case l.machine.ChangingMode():
 			err = l.opError("marshal", fmt.Errorf("%w: a promotion or demotion is in progress", ErrUnsupported))
 			return
-		case l.machine.Raised() && !l.machine.ResumableOnOldSet():
+		case l.machine.Unresumable() && !l.machine.ResumableOnOldSet():
 			err = l.opError("marshal", errRaised)
 			return
 		}

@@ -387,7 +387,7 @@ func (e unreleasedLoss) Unwrap() []error { return []error{e.loss, e.release} }
 func (l *Lease) whyNotRenewed() error {
 	e := l.votesError("extend", ErrNoQuorum)
 	e.Key = "" // the LostError includes the key
-	var renewed core.Set
+	var renewed core.Mask
 	for i, v := range e.Votes {
 		if v.Outcome == OutcomeGranted {
 			renewed = renewed.With(i)

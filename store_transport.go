@@ -73,7 +73,7 @@ func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.
 }
 
 // Begin starts the calls to [Async] stores and returns their indexes in calls.
-func (t *transport) Begin(d *driver.Driver, base context.Context, sent driver.Sent, calls []core.Call, observed bool) (begun core.Set) {
+func (t *transport) Begin(d *driver.Driver, base context.Context, sent driver.Sent, calls []core.Call, observed bool) (begun core.Mask) {
 	var made []Call // one allocation for all
 	for i := range calls {
 		c := &calls[i]
@@ -374,7 +374,7 @@ func (s storeAdapter) ReadSets(ctx context.Context, r core.Request) (core.Respon
 	}
 	a := responseOf(Grant{}, err)
 	if err == nil {
-		a.Sets = core.SetsOf(convertAll[uint64](served)...)
+		a.Sets = core.FingerprintsOf(convertAll[uint64](served)...)
 	}
 	return a, err
 }
@@ -384,7 +384,7 @@ func (s storeAdapter) Serve(ctx context.Context, r core.Request, o *core.ServeRe
 	if !ok {
 		return ErrUnsupported
 	}
-	return m.Serve(ctx, fromCore(r), convertAll[Fingerprint](o.From.Of[:o.From.N]), convertAll[Fingerprint](o.To.Of[:o.To.N]))
+	return m.Serve(ctx, fromCore(r), convertAll[Fingerprint](o.From.All()), convertAll[Fingerprint](o.To.All()))
 }
 
 func convertAll[To, From ~uint64](from []From) (to []To) {

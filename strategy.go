@@ -35,10 +35,10 @@ type Strategy interface {
 type Votes uint32
 
 // Has reports whether store i has voted.
-func (v Votes) Has(i int) bool { return core.Set(v).Has(i) }
+func (v Votes) Has(i int) bool { return core.Mask(v).Has(i) }
 
 // Len returns how many stores have voted.
-func (v Votes) Len() int { return core.Set(v).Len() }
+func (v Votes) Len() int { return core.Mask(v).Len() }
 
 // Consensus requires a strict majority of the stores, such as 2 of 3, 3 of 4 or 3 of 5.
 func Consensus() Strategy { return consensus{} }

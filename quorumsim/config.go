@@ -147,7 +147,7 @@ func (c Config) simConfig() (sim.Config, error) {
 // tabulate converts a strategy to a table and checks that it is monotonic. [sim.Config.Check]
 // checks that quorums intersect.
 func tabulate(met func(uint32, int) bool, stores int) (*core.Rule, error) {
-	rule := core.Tabulate(stores, func(s core.Set) bool { return met(uint32(s), stores) })
+	rule := core.Tabulate(stores, func(s core.Mask) bool { return met(uint32(s), stores) })
 	if small, large, bad := rule.NonMonotonic(); bad {
 		return nil, fmt.Errorf("the strategy is not monotonic: it accepts the votes %b but not their superset %b", small, large)
 	}

@@ -38,11 +38,11 @@ func DescribeMismatch(e *quorum.RefusedError, served string, requested quorum.Fi
 }
 
 // ParseSets parses the sets in the reply of a Redis script or a PostgreSQL function; see [DescribeMismatch].
-func ParseSets(served string) (_ core.Sets, ok bool) {
+func ParseSets(served string) (_ core.Fingerprints, ok bool) {
 	first, second, _ := strings.Cut(served, " and ")
 	a, errA := strconv.ParseUint(first, 16, 64)
 	b, errB := strconv.ParseUint(cmp.Or(second, first), 16, 64)
-	return core.SetsOf(a, b), errA == nil && errB == nil
+	return core.FingerprintsOf(a, b), errA == nil && errB == nil
 }
 
 // MismatchReason returns the Reason of a configuration mismatch. Released stores call it instead of

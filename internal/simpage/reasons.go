@@ -15,7 +15,7 @@ func expiredGrants(t *sim.Trace) map[*sim.Event]bool {
 		return nil
 	}
 	type grants struct {
-		stores core.Set
+		stores core.Mask
 		until  time.Duration // when the last one expires
 	}
 	attempts, found := map[int]grants{}, map[*sim.Event]bool{}

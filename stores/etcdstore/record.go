@@ -53,9 +53,9 @@ func (s *Store) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerpr
 	if err != nil {
 		return nil, s.member.Wrap(request.ReadSets, "", err)
 	}
-	sets := make([]quorum.Fingerprint, p.response.Sets.N)
+	sets := make([]quorum.Fingerprint, p.response.Sets.Len())
 	for i := range sets {
-		sets[i] = quorum.Fingerprint(p.response.Sets.Of[i])
+		sets[i] = quorum.Fingerprint(p.response.Sets.All()[i])
 	}
 	return sets, nil
 }
@@ -75,12 +75,12 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 	return nil
 }
 
-func setsOf(prints []quorum.Fingerprint) core.Sets {
+func setsOf(prints []quorum.Fingerprint) core.Fingerprints {
 	raw := make([]uint64, len(prints))
 	for i, p := range prints {
 		raw[i] = uint64(p)
 	}
-	return core.SetsOf(raw...)
+	return core.FingerprintsOf(raw...)
 }
 
 // quarantineLeft replaces the model's upper bound for the remaining quarantine with the TTL of the

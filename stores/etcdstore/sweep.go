@@ -58,7 +58,11 @@ func (w *sweeper) start() {
 	w.started.Store(true)
 	w.requested.Store(true)
 	w.background.Start(sweepTimeout, func(ctx context.Context) {
-		for size := int64(0); ctx.Err() == nil && (w.requested.Swap(false) || size > 0); {
+		for size := int64(0); ctx.Err() == nil; {
+			requested, morePages := w.requested.Swap(false), size > 0
+			if !requested && !morePages {
+				break
+			}
 			var ok bool
 			size, ok = w.sweepPage(ctx, max(size, minSweepPage))
 			w.endGrace()

@@ -68,7 +68,7 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 //
 // Partitions that have diverged are updated too, if [core.ServeRequest.ForShard] allows it and the first
 // partition shows, after they have been read, that the request is still current.
-func (s *Store) serve(ctx context.Context, r *quorum.Request, ps []*partition, from, to core.Sets) error {
+func (s *Store) serve(ctx context.Context, r *quorum.Request, ps []*partition, from, to core.Fingerprints) error {
 	args := serveArgs(from, to)
 	replies, err := s.evalRecords(ctx, serve, r, ps, func(int) []any { return args })
 	if err != nil {
@@ -79,14 +79,14 @@ func (s *Store) serve(ctx context.Context, r *quorum.Request, ps []*partition, f
 		return rejection
 	}
 	var diverged []*partition
-	var found []core.Sets
+	var found []core.Fingerprints
 	for i, reply := range replies {
 		if reply.reply == int64(1) {
 			continue
 		}
 		sets, ok := request.ParseSets(reply.word(6))
 		if reply.word(6) == noSet {
-			sets, ok = core.Sets{}, true
+			sets, ok = core.Fingerprints{}, true
 		}
 		switch action := (core.ServeRequest{From: from, To: to}).ForShard(sets); {
 		case !ok || reply.word(0) != "mismatch" || action == core.ShardReject:
@@ -112,10 +112,10 @@ func (s *Store) serve(ctx context.Context, r *quorum.Request, ps []*partition, f
 const noSet = "-"
 
 // serveArgs returns the arguments of the serve script.
-func serveArgs(from, to core.Sets) []any {
+func serveArgs(from, to core.Fingerprints) []any {
 	args := []any{noSet, noSet, noSet, noSet}
-	for i, sets := range []core.Sets{to, from} {
-		for j, set := range sets.Of[:sets.N] {
+	for i, sets := range []core.Fingerprints{to, from} {
+		for j, set := range sets.All() {
 			args[2*i+j] = quorum.Fingerprint(set).String()
 		}
 	}
@@ -123,13 +123,13 @@ func serveArgs(from, to core.Sets) []any {
 }
 
 // setsOf converts up to two distinct fingerprints.
-func setsOf(fingerprints []quorum.Fingerprint) (core.Sets, error) {
+func setsOf(fingerprints []quorum.Fingerprint) (core.Fingerprints, error) {
 	var sets []uint64
 	for _, f := range slices.Compact(slices.Sorted(slices.Values(fingerprints))) {
 		sets = append(sets, uint64(f))
 	}
 	if len(sets) > 2 {
-		return core.Sets{}, fmt.Errorf("%w: a store accepts at most two quorum configurations, got %d", quorum.ErrInvalidOption, len(sets))
+		return core.Fingerprints{}, fmt.Errorf("%w: a store accepts at most two quorum configurations, got %d", quorum.ErrInvalidOption, len(sets))
 	}
-	return core.SetsOf(sets...), nil
+	return core.FingerprintsOf(sets...), nil
 }

@@ -39,7 +39,7 @@ func TestRunStopsAtAStoreOfAThirdSet(t *testing.T) {
 		r := Run(t.Context(), Config{
 			From: from, To: to, Joint: joint, Until: core.ChangeJoining, Transport: stores, Clock: clock.Go(),
 			Stores: Stores{
-				Servers: make([]Server, 2), Sets: Sets(from, to, joint), Request: core.Request{MaxTTL: time.Second, Limit: time.Second},
+				Servers: make([]Server, 2), Change: ChangeConfig(from, to, joint), Request: core.Request{MaxTTL: time.Second, Limit: time.Second},
 				Stragglers: &fanout.Stragglers{},
 			},
 		})

@@ -163,12 +163,12 @@ func (f *Follower) read() {
 	}
 	f.state.Observe(r.Location)
 	// The stores may know the joint set by its second fingerprint; see Stores.OtherJoint.
-	otherJointInUse := r.Joint != s.Sets.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
+	otherJointInUse := r.Joint != s.Change.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
 	if otherJointInUse {
-		s.Sets.Joint, s.OtherJoint = r.Joint, s.Sets.Joint
+		s.Change.Joint, s.OtherJoint = r.Joint, s.Change.Joint
 	}
 	if otherJointInUse || f.state.Position != before {
-		f.client.MoveTo(f.ctx, f.state.Position, s.Sets.Joint)
+		f.client.MoveTo(f.ctx, f.state.Position, s.Change.Joint)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -59,8 +59,8 @@ func inQuery(name string) string {
 	return name
 }
 
-// Sets returns the rules and fingerprints of a change, with stores numbered as the members of joint.
-func Sets(from, to, joint Side) core.SetChangeConfig {
+// ChangeConfig returns the rules and fingerprints of a change, with stores numbered as the members of joint.
+func ChangeConfig(from, to, joint Side) core.SetChangeConfig {
 	cfg := core.SetChangeConfig{From: from.Fingerprint, Joint: joint.Fingerprint, To: to.Fingerprint}
 	within := func(s *topology.Set) (core.Mask, *core.Rule) {
 		members, isQuorum := s.Within(joint.Set)

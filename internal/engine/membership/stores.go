@@ -26,7 +26,7 @@ type Server interface {
 type Stores struct {
 	Servers []Server
 	Request core.Request         // the MaxTTL and Limit of every request
-	Sets    core.SetChangeConfig // the rules and fingerprints of the old, the joint and the new set
+	Change  core.SetChangeConfig // the rules and fingerprints of the old, the joint and the new set
 	// OtherJoint is a second fingerprint that the joint set may have, or 0. Earlier releases omit the
 	// shorter MaxTTL from it, and a change keeps the fingerprint with which it began.
 	OtherJoint core.Fingerprint
@@ -45,10 +45,10 @@ func (s *Stores) values(server Server, set core.Fingerprint, bulkLimit time.Dura
 func (s *Stores) inNewSet(ctx context.Context, store int) replica.Store {
 	server := s.Servers[store]
 	a, err := fanout.One(ctx, s.Request.Limit, server, func(ctx context.Context) (core.Response, error) { return server.ReadSets(ctx, s.Request) })
-	if err != nil || !a.Sets.Has(s.Sets.To) {
+	if err != nil || !a.Sets.Has(s.Change.To) {
 		return nil
 	}
-	return s.values(server, s.Sets.To, 0)
+	return s.values(server, s.Change.To, 0)
 }
 
 // query returns the sets that a server serves, and whether it has the retirement record that matters for them.
@@ -62,7 +62,7 @@ func (s *Stores) query(ctx context.Context, server Server) (core.Response, error
 // hasRetirementRecord reads [core.SetsResponse.Retired] for a server that serves sets, as the second part of a query
 // that started at begin. A record that cannot be read counts as missing.
 func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets core.Fingerprints, begin time.Time) bool {
-	retired, queryAs, matters := s.Sets.RetiredSet(sets)
+	retired, queryAs, matters := s.Change.RetiredSet(sets)
 	if !matters {
 		return false
 	}
@@ -76,8 +76,8 @@ func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets co
 // one that another old store records as retired. The store may have missed both the end of the previous
 // change and its record. The query started at begin.
 func (s *Stores) isLeftover(ctx context.Context, store int, sets core.Fingerprints, begin time.Time) bool {
-	retired, queryAs, matters := s.Sets.RetiredSet(sets)
-	if !matters || queryAs != s.Sets.From {
+	retired, queryAs, matters := s.Change.RetiredSet(sets)
+	if !matters || queryAs != s.Change.From {
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
@@ -92,7 +92,7 @@ func (s *Stores) isLeftover(ctx context.Context, store int, sets core.Fingerprin
 	found := func(replies []fanout.Reply[bool]) bool {
 		return slices.ContainsFunc(replies, func(r fanout.Reply[bool]) bool { return r.Err == nil && r.Value })
 	}
-	return found(fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, s.Sets.OldStores.Without(store)), findRecord, found))
+	return found(fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, s.Change.OldStores.Without(store)), findRecord, found))
 }
 
 // recordDeadline returns when to stop looking for a retirement record, so that a query that started at begin
@@ -136,7 +136,7 @@ type Reading struct {
 // locate evaluates the responses for a client at a position. Of the joint set's two fingerprints, it uses the
 // one that more stores serve.
 func (s *Stores) locate(at core.Position, responses []core.SetsResponse) Reading {
-	sets := s.Sets
+	sets := s.Change
 	if s.OtherJoint != 0 && serving(responses, s.OtherJoint).Len() > serving(responses, sets.Joint).Len() {
 		sets.Joint = s.OtherJoint
 	}
@@ -147,7 +147,7 @@ func (s *Stores) locate(at core.Position, responses []core.SetsResponse) Reading
 // queries the new set, to detect that both sets are in use.
 func (s *Stores) Read(ctx context.Context) Reading {
 	responses := s.read(ctx, core.Full(len(s.Servers)), func(responses []core.SetsResponse) bool {
-		return s.locate(core.PositionOld, responses).Conclusive && s.Sets.New.Met(responding(responses))
+		return s.locate(core.PositionOld, responses).Conclusive && s.Change.New.Met(responding(responses))
 	})
 	return s.locate(core.PositionOld, responses)
 }
@@ -156,15 +156,15 @@ func (s *Stores) Read(ctx context.Context) Reading {
 // has begun, because they may not exist yet.
 func (s *Stores) poll(ctx context.Context, at core.Position) Reading {
 	if at == core.PositionOld {
-		oldQuorumResponded := func(responses []core.SetsResponse) bool { return s.Sets.Old.Met(responding(responses)) }
-		responses := s.read(ctx, s.Sets.OldStores, oldQuorumResponded)
+		oldQuorumResponded := func(responses []core.SetsResponse) bool { return s.Change.Old.Met(responding(responses)) }
+		responses := s.read(ctx, s.Change.OldStores, oldQuorumResponded)
 		if r := s.locate(at, responses); r.Conclusive && r.Status == core.StatusServed && r.Position == at {
 			return r
 		}
 	}
 	responses := s.read(ctx, core.Full(len(s.Servers)), func(responses []core.SetsResponse) bool {
 		r := s.locate(at, responses)
-		return r.Conclusive && (at != core.PositionNew || s.Sets.New.Met(responding(responses)))
+		return r.Conclusive && (at != core.PositionNew || s.Change.New.Met(responding(responses)))
 	})
 	return s.locate(at, responses)
 }

@@ -52,7 +52,7 @@ func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Re
 	sets := reply.Response.Sets
 	r.Verb = core.ReadStep
 	if !sets.Has(r.Set) { // the store does not serve the set of the survey, so try the old one
-		r.Set = t.stores.Sets.From
+		r.Set = t.stores.Change.From
 	}
 	if !sets.Has(r.Set) {
 		return reply

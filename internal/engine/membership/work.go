@@ -56,7 +56,7 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	added.Stores = pick(c.Recovery.Stores, w.stores)
 	endQuarantines := added.PrepareInit(ctx)
 	oldServed := func(responses []core.SetsResponse) bool {
-		return c.Stores.Sets.Old.Met(serving(responses, c.From.Fingerprint))
+		return c.Stores.Change.Old.Met(serving(responses, c.From.Fingerprint))
 	}
 	if !oldServed(c.Stores.read(ctx, c.old&w.usable, oldServed)) {
 		return 0

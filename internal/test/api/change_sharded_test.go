@@ -23,12 +23,12 @@ type twoShards struct {
 	rejects quorum.Fingerprint // updates of the first shard to this set are lost
 }
 
-func coreSets(fingerprints []quorum.Fingerprint) core.Sets {
+func coreSets(fingerprints []quorum.Fingerprint) core.Fingerprints {
 	var sets []uint64
 	for _, f := range fingerprints {
 		sets = append(sets, uint64(f))
 	}
-	return core.SetsOf(sets...)
+	return core.FingerprintsOf(sets...)
 }
 
 func (s *twoShards) loseUpdatesTo(set quorum.Fingerprint) {

@@ -294,7 +294,7 @@ func shapeOf(set *quorum.CombinedStore) *topology.Set {
 		members = append(members, member)
 	}
 	strategy, _, _ := strings.Cut(set.Name(), "{")
-	all := func(votes core.Set) bool { return votes.Len() == len(members) }
+	all := func(votes core.Mask) bool { return votes.Len() == len(members) }
 	shape, err := topology.New(topology.Strategy{Stringer: userStrategy{text: strategy}, Met: all}, members)
 	if err != nil {
 		panic(err)

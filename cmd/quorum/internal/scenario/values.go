@@ -32,7 +32,7 @@ func ParseStrategy(name string, stores int) (*core.Rule, error) {
 	case "majority", "consensus": // the latter is the name in configuration files
 		return core.Majority(stores), nil
 	case "unanimous":
-		return core.Tabulate(stores, func(s core.Set) bool { return s.Len() == stores }), nil
+		return core.Tabulate(stores, func(s core.Mask) bool { return s.Len() == stores }), nil
 	}
 	return nil, fmt.Errorf("%q is neither majority nor unanimous", name)
 }

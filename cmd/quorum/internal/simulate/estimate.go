@@ -86,7 +86,7 @@ func (j *job) plan(f faultCombination, c sim.Choices) sim.Plan {
 	p := sim.Plan{Noise: j.noise()}
 	down := func(store int, from, duration time.Duration) {
 		if to := from + duration; to > 0 {
-			p.Faults = append(p.Faults, sim.Fault{Kind: sim.Forget, At: max(from, 0), For: to - max(from, 0), Stores: core.Set(0).With(store)})
+			p.Faults = append(p.Faults, sim.Fault{Kind: sim.Forget, At: max(from, 0), For: to - max(from, 0), Stores: core.Mask(0).With(store)})
 		}
 	}
 	stores := make([]int, j.Stores)

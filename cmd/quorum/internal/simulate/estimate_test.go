@@ -30,7 +30,7 @@ func plainRun(j *job, seed uint64) *sim.Report {
 	cfg.Plan.Noise = j.noise()
 	for i := range cfg.Stores {
 		for _, at := range j.outage.startTimes(c, hour) {
-			cfg.Plan.Faults = append(cfg.Plan.Faults, sim.Fault{Kind: sim.Forget, At: at, For: j.outage.duration, Stores: core.Set(0).With(i)})
+			cfg.Plan.Faults = append(cfg.Plan.Faults, sim.Fault{Kind: sim.Forget, At: at, For: j.outage.duration, Stores: core.Mask(0).With(i)})
 		}
 	}
 	for i := range clients {
