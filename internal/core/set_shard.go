@@ -1,9 +1,9 @@
 package core
 
-// This file decides how a sharded store, such as a Redis Cluster, applies a [ServeRequest]. Each shard has
-// its own fingerprints, so the update is not atomic. The store reports the sets of its first shard and
-// updates that shard last. Other shards diverge if they lose their data, or if an update is interrupted and
-// a different one follows.
+// This file decides how a sharded store, such as a Redis Cluster, applies a [ServeRequest], which is a
+// compare-and-swap of the store's fingerprints. Each shard has its own fingerprints, so the update is not
+// atomic. The store reports the sets of its first shard and updates that shard last. Other shards diverge if
+// they lose their data, or if an update is interrupted and a different one follows.
 //
 // In general, a diverged shard is overwritten only if that admits no client that it now rejects, or if a
 // quarantine or a new wait for the store follows. "The wait" is the MaxTTL for which a store must have
@@ -42,12 +42,12 @@ func (r ServeRequest) ForShard(shard Fingerprints) ShardAction {
 	}
 	// The wait for the store continues, so a shard that may have served the old set must not get the stamp.
 	switch joined := shard.servesOnly(joint); {
-	case r.To.Committed():
+	case r.To.Committed(): // the store commits with its first stamp (rules 8 and 11), so no shard may be skipped
 		return updateIf(joined)
-	case joined && !shard.Committed():
+	case joined && !shard.Committed(): // an uncommitted stamp would erase a shard's commit
 		return ShardUpdate
 	}
-	return ShardKeep // the commit will be rejected
+	return ShardKeep // the shard lacks the stamp, so the commit will be rejected and the nonce renewed
 }
 
 // addsFirstStamp reports whether r adds a stamp to a store that serves just the joint set, and returns that set.
@@ -60,11 +60,15 @@ func (r ServeRequest) addsFirstStamp() (joint Fingerprint, ok bool) {
 func (r ServeRequest) forShardWithoutStamps(shard Fingerprints) ShardAction {
 	onlyAddsSet := r.To.acceptsClientsOf(r.From)
 	shardIsAhead := shard.overlaps(r.To) && !shard.acceptsClientsOf(r.To)
-	leavesAllSets := !r.To.overlaps(r.From) // as in a readmission
+	leavesAllSets := !r.To.overlaps(r.From) // as in a readmission, which quarantines the store
 	switch {
-	case r.From.Len() == 2 && shard.Committed(): // the shard's commit was renewed while the new set was being opened
+	case r.From.Len() == 2 && shard.Committed():
+		// For example, one run gave the shard's commit a new nonce (rule 12) while another opened the new set.
+		// The first shard shows that the opening was permitted, so this shard may serve the new set too.
 		return updateIf(shard.overlaps(r.From))
-	case onlyAddsSet && shardIsAhead: // the first shard is only catching up with this one
+	case onlyAddsSet && shardIsAhead:
+		// The first shard is only catching up with this one. An update would make this shard accept a set
+		// that it has left, and a rejection would block the change.
 		return ShardKeep
 	case leavesAllSets && shard.overlaps(r.From):
 		return ShardUpdate

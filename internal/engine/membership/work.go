@@ -15,8 +15,8 @@ import (
 
 // This file performs the work that a [core.SetChange] hands to its caller: it prepares the added stores, copies the
 // lock values, readmits outdated stores and writes the retirement records. Only a failed copy can stop the change,
-// because the new set would lack values. For the rest, the state machine learns which stores succeeded, or
-// continues without the result.
+// because the new set would lack values. The run retries after the first failure, and stops after the second.
+// For the rest, the state machine learns which stores succeeded, or continues without the result.
 
 // work is one piece of [core.ChangeWork].
 type work struct {
@@ -45,12 +45,14 @@ func (c *change) perform(ctx context.Context, w work) (core.Mask, error) {
 }
 
 // initAdded ends the quarantines of the added stores, so that joint clients need not wait for MaxTTL,
-// and returns the stores that vote.
+// and returns the stores that vote. It also copies the lock values to them from an old quorum, because
+// joint clients need a quorum of the new set to have the values too.
 //
 // An added store may be in quarantine because it lost votes. If an old quorum still serves the old set
 // after the quarantine began, the new set is not open yet, so those votes belong to joint clients. The old
-// stores protect their locks, and the votes expire during the wait that precedes the opening. initAdded
-// therefore reads the quarantines, then checks the old set, and ends only the quarantines that it read.
+// stores protect their locks, and the votes expire before the opening, which waits until an old quorum has
+// rejected the old set for MaxTTL. initAdded therefore reads the quarantines, then checks the old set, and
+// ends only the quarantines that it read.
 func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	added := *c.Recovery
 	added.Stores = pick(c.Recovery.Stores, w.stores)
@@ -134,8 +136,9 @@ func (c *change) replicas(w work) *replica.Set {
 	return set
 }
 
-// unresponsive fails the first query of a store, which is then skipped. If the other stores do not
-// suffice, it is queried again before any of its values are given up.
+// unresponsive wraps a store that is not usable. It fails the first call of Epoch, with which a copy
+// begins, so the store is skipped. If the other stores do not suffice, it is queried again before any of
+// its values are given up.
 type unresponsive struct {
 	replica.Store
 	queried atomic.Bool
