@@ -10,16 +10,16 @@ import (
 // SlotUsage describes who holds the slots of a semaphore and how many callers wait for one. Like a
 // [Usage], it may already be stale when it is returned. Fields may be added.
 type SlotUsage struct {
-	// Holders has the holder of each slot that is in use, by the slot's number from 1 to n.
+	// Holders maps the number of each held slot, from 1 to n, to its holder.
 	Holders map[int]Holder
-	// Waiting is the number of callers that are asking for a slot. Goroutines of one Locker may count
-	// as fewer, and a crashed caller counts for up to its TTL.
+	// Waiting is the number of callers waiting for a slot. Goroutines that share a Locker may be
+	// undercounted, and a crashed caller is counted for up to its TTL.
 	Waiting int
 }
 
 // Lookup returns the holder of each slot and the number of waiters. It reads the slots concurrently,
-// each as [Locker.Lookup] does and with the same errors. It also returns [ErrMismatch] if the clients of
-// the semaphore use another number of slots.
+// each as [Locker.Lookup] does and with the same errors. It also returns [ErrMismatch] if the
+// semaphore's clients use a different number of slots.
 func (s *Slots) Lookup(ctx context.Context) (SlotUsage, error) {
 	if s == nil {
 		s = new(Slots)
