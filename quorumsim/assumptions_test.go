@@ -157,7 +157,7 @@ func TestA8OneMemberIsTwoServers(t *testing.T) {
 		Faults: []Fault{{Kind: Twins, From: 3 * time.Second, To: 50 * time.Second, Stores: []int{0, 1}}},
 		Script: `
 			0s  0 acquire k
-			5s  1 acquire k
+			22s 1 acquire k
 			30s 0 release k
 			31s 0 acquire k
 		`}

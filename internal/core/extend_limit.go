@@ -17,8 +17,9 @@ const maxDoublings = 10
 // therefore leaves half of the lease's remaining time for further rounds. Beyond four times
 // CallLimit, it also leaves time for a release that has to wait for the call (I2).
 //
-// A margin leaves so little time that the timeout may fall below CallLimit, though not below the time
-// that store i is expected to need.
+// While every round has timed out, the stores may only be slow, and need the time that a margin would take.
+// After any other failure, the remaining time ends at the margin. The timeout may then fall below
+// CallLimit, though not below the time that store i is expected to need.
 func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
 	limit := q.cfg.CallLimit
 	if !q.retrying() {

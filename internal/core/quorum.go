@@ -121,7 +121,7 @@ type Quorum struct {
 	rejectedCounter int64
 
 	until       clock.Instant // end of validity
-	roundMargin time.Duration // of the lease, when its last renewal began; see extendLimit
+	roundMargin time.Duration // of the lease, once a round has failed without a timeout; see extendLimit
 	ttl         time.Duration // last confirmed TTL, or initially the requested one
 	round       round
 	heldVotes   Mask       // the votes of the lease when it was released

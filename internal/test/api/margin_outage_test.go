@@ -10,7 +10,7 @@ import (
 
 // The refusals lengthen the timeout of the next renewal, which then hangs.
 func TestLeaderSurvivesAnOutageThatHangsAtItsEnd(t *testing.T) {
-	for _, hangs := range []time.Duration{200 * time.Millisecond, time.Second, 3 * time.Second} {
+	for _, hangs := range []time.Duration{200 * time.Millisecond, time.Second, 3 * time.Second, 5 * time.Second, 6 * time.Second} {
 		for start := 4 * time.Second; start < 5200*time.Millisecond; start += 99 * time.Millisecond {
 			synctest.Test(t, func(t *testing.T) {
 				e := newElection(t)
@@ -27,5 +27,22 @@ func TestLeaderSurvivesAnOutageThatHangsAtItsEnd(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestLeaderSurvivesStoresThatBecomeSlow(t *testing.T) {
+	for latency := 1100 * time.Millisecond; latency <= 3100*time.Millisecond; latency += 500 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			e := newElection(t)
+			leader := e.stand()
+			time.Sleep(4 * time.Second)
+			leader.inject(storetest.Latency(latency))
+			time.Sleep(time.Minute)
+			if _, terms := e.measure(); terms != 1 || !e.leads(leader) {
+				t.Errorf("a latency of %v ended the term", latency)
+			}
+			leader.inject(storetest.Latency(time.Millisecond))
+			time.Sleep(10 * time.Second)
+		})
 	}
 }

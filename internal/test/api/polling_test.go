@@ -67,6 +67,25 @@ func TestEarlyRenewalsForAnOccupiedStoreAreBounded(t *testing.T) {
 	})
 }
 
+// The previous holder had a longer TTL, so the vote that it could not release looks new for many periods.
+func TestEarlyRenewalsAreNotRepeatedForTheSameVote(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.useOnce(threeStores)
+		own, other := b.view(), b.view()
+		previous := must(t, other.lockerFor(threeStores), "k", quorum.AskOrder(quorum.AllAtOnce))
+		b.settle()
+		other.down(2)
+		_ = previous.Release(t.Context())
+		var renewals atomic.Int32
+		own.inject(onVerb(storetest.VerbExtend, storetest.Do(func() { renewals.Add(1) })), 0)
+		must(t, own.lockerFor(threeStores), "k", quorum.TTL(3*time.Second))
+		if time.Sleep(14 * time.Second); renewals.Load() > 36 {
+			t.Errorf("%d renewals, want at most 20 early ones besides the regular ones", renewals.Load())
+		}
+		other.heal(2)
+	})
+}
+
 // The spare store's counter is ahead because of a later holder, which the lease cannot tell from failed attempts.
 func TestNewLeaseEndsAfterAForceThatMissedOneOfItsStores(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
