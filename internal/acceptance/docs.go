@@ -9,7 +9,13 @@ import (
 // WantDocumented fails the test unless the package's doc.go contains each of texts, ignoring line breaks.
 func WantDocumented(t testing.TB, texts ...string) {
 	t.Helper()
-	source, err := os.ReadFile("doc.go")
+	WantInFile(t, "doc.go", texts...)
+}
+
+// WantInFile is like WantDocumented for another file, such as a page of the manual.
+func WantInFile(t testing.TB, name string, texts ...string) {
+	t.Helper()
+	source, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +26,7 @@ func WantDocumented(t testing.TB, texts ...string) {
 	page := strings.Join(words, " ")
 	for _, text := range texts {
 		if !strings.Contains(page, strings.Join(strings.Fields(text), " ")) {
-			t.Errorf("doc.go does not contain %q", text)
+			t.Errorf("%s does not contain %q", name, text)
 		}
 	}
 }

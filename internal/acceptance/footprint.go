@@ -36,6 +36,7 @@ type ConnectionLimits struct {
 	Idle   int // while it uses at most one free lock at a time
 	Loaded int // while it waits for 20 keys or contends for them
 	After  int // once it is idle again
+	Closed int // after Close, if the client library shares them within the process
 }
 
 // RequestLimits are the most requests that one client may send on average.
@@ -67,8 +68,8 @@ func (f Footprint) Run(t *testing.T) {
 		if err := errors.Join(c.locks.Close(t.Context()), c.set.Close(), c.failure()); err != nil {
 			t.Error(err)
 		}
-		if !eventually(settleLimit, func() bool { return c.connections() == 0 }) {
-			t.Errorf("after Close: %d connections, want none", c.connections())
+		if !eventually(settleLimit, func() bool { return c.connections() <= f.Connections.Closed }) {
+			t.Errorf("after Close: %d connections, want at most %d", c.connections(), f.Connections.Closed)
 		}
 	}
 }

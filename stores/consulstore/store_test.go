@@ -315,10 +315,11 @@ func TestDocumentedLimits(t *testing.T) {
 	if got := s.Limits(); got != want {
 		t.Errorf("Limits = %+v, want %+v", got, want)
 	}
-	acceptance.WantDocumented(t,
-		fmt.Sprintf("TTLs of %.0f s to %.0f h", want.MinTTL.Seconds(), consulstore.SessionMax.Hours()),
-		"free after twice its TTL", // TestLockOfKilledHolderExpires
-		"Acquire takes two round trips, and one when it is rejected. Extend takes one, and two when it raises the token. Release takes one", // TestRoundTrips
+	acceptance.WantDocumented(t, // TestRoundTrips
+		"Acquire takes two round trips, and one when it is rejected. Extend takes one, and two when it raises the token. Release takes one")
+	acceptance.WantInFile(t, "../../docs/stores/consul.md",
+		fmt.Sprintf("a TTL of at least %.0f s", want.MinTTL.Seconds()), fmt.Sprintf("The maximum is %.0f h", consulstore.SessionMax.Hours()),
+		"a crashed holder's lock lasts twice the TTL",                                                // TestLockOfKilledHolderExpires
 		`key_prefix "quorum/"`, `key "quorum-server"`, `session_prefix ""`, `node "quorum-sessions"`, // TestConformanceWithOpenerOverTLS
 	)
 }
