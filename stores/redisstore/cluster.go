@@ -39,14 +39,17 @@ func (s *Store) nodeOf(ctx context.Context, p *partition) (*node, error) {
 	return known.(*node), nil
 }
 
+// An attempt to load the first slot map has discoveryLimit. The limit doubles after every
+// discoveriesPerLimit timeouts, up to maxDiscoveryDoublings times, in case the nodes are only distant.
 const (
-	discoveryInterval = 50 * time.Millisecond
-	maxDiscoveries    = 12
+	discoveryLimit        = 250 * time.Millisecond
+	discoveriesPerLimit   = 3
+	maxDiscoveryDoublings = 5
 )
 
-// discoverSlots waits until the client has its first slot map. go-redis tries the addresses
-// one by one in random order, so an unresponsive node can use up the whole call. Staggered
-// concurrent attempts make it very likely that one starts with a healthy node.
+// discoverSlots waits until the client has its first slot map. go-redis tries the addresses one by
+// one in random order, so an unresponsive node can use up the whole call. Concurrent attempts would
+// share one load, so each attempt has a short limit, and the next one probably starts with another node.
 func (s *Store) discoverSlots(ctx context.Context) error {
 	if s.discovered.Load() || len(s.cluster.Options().Addrs) < 2 {
 		return nil
@@ -59,24 +62,33 @@ func (s *Store) discoverSlots(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	results := make(chan error, maxDiscoveries)
-	for attempts := 1; ; attempts++ {
-		go func() { // ends with a response, the client's timeout or Close
-			_, err := s.cluster.MasterForKey(ctx, s.partitions[0].tag)
-			results <- err
-		}()
-		var next <-chan time.Time
-		if attempts < maxDiscoveries {
-			next = time.After(discoveryInterval)
-		}
-		select {
-		case err := <-results: // a failed attempt has tried every address
+	for ctx.Err() == nil {
+		limit := discoveryLimit << min(s.slowDiscoveries/discoveriesPerLimit, maxDiscoveryDoublings)
+		timedOut, err := s.loadSlots(ctx, limit)
+		if !timedOut { // a failed attempt has tried every address
 			s.discovered.Store(err == nil)
 			return err
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-next:
 		}
+		s.slowDiscoveries++
+	}
+	return ctx.Err()
+}
+
+// loadSlots makes one attempt to load the slot map. It returns in time even if the client ignores deadlines.
+func (s *Store) loadSlots(ctx context.Context, limit time.Duration) (timedOut bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { // ends with a response, the client's timeout or Close
+		_, err := s.cluster.MasterForKey(ctx, s.partitions[0].tag)
+		result <- err
+	}()
+	select {
+	case err = <-result:
+		deadline, _ := ctx.Deadline() // a connection can reach it just before the context does
+		return err != nil && (ctx.Err() != nil || !time.Now().Before(deadline)), err
+	case <-ctx.Done():
+		return true, ctx.Err()
 	}
 }
 
