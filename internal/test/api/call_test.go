@@ -1,0 +1,68 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+func TestWaveThatWinsSeveralSlotsKeepsOne(t *testing.T) {
+	const n, free = 64, 6
+	inFleet(t, func(t *testing.T, f *fleet) {
+		for _, lease := range f.occupy(n)[:free] {
+			_ = lease.Release(t.Context())
+		}
+		slots := f.semaphore(n)
+		for range 100 { // about one call in six wins several
+			slot, err := slots.TryAcquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = slot.Release(t.Context())
+			time.Sleep(5 * f.roundTrip)
+		}
+		if usage, err := slots.Lookup(t.Context()); err != nil || len(usage.Holders) != n-free {
+			t.Errorf("%d slots are held, want %d; error %v", len(usage.Holders), n-free, err)
+		}
+	})
+}
+
+func TestWaitOfOnceIncludesTheReadOfItsHistory(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		must(t, b.locker(), "job")
+		b.faultAll(storetest.VerbValue, storetest.Hang())
+		start := time.Now()
+		err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(4*time.Second))
+		if !errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("Once = %v, want ErrHeld", err)
+		}
+		within(t, "Once", time.Since(start), 4*time.Second, 4100*time.Millisecond)
+	})
+}
+
+func TestLeaseIsRenewedUntilTheLastDeadlineOfClose(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.locker()
+		var all sync.WaitGroup
+		defer all.Wait()
+		all.Go(func() {
+			_ = l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { time.Sleep(time.Minute); return nil })
+		})
+		b.settle()
+		for _, timeout := range []time.Duration{time.Second, time.Hour} {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				_ = l.Close(ctx)
+			})
+		}
+		if time.Sleep(50 * time.Second); b.storesHolding("k") < 2 {
+			t.Error("the lock expired under the running function")
+		}
+	})
+}
