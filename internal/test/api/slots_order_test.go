@@ -185,6 +185,28 @@ func TestCrashedSlotWaiterDelaysTheOthersBriefly(t *testing.T) {
 	}
 }
 
+// lateExpiry is a store whose votes outlast their TTL, as on DynamoDB.
+type lateExpiry struct{ quorum.Store }
+
+func (s lateExpiry) Unwrap() quorum.Store     { return s.Store }
+func (lateExpiry) ExpiryDelay() time.Duration { return 2 * time.Second }
+
+func TestSlotWaitersUseNoQueueLockThatWouldExpireLate(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		inBubble(t, 1, func(t *testing.T, b *bed) {
+			b.occupySlots(2)
+			var store quorum.Store = b.spoil[0]
+			if late {
+				store = lateExpiry{store}
+			}
+			defer crowd(t, 1, anySlot(t, b.lockerOf(mustCombine(t, quorum.Consensus(), store)), 2))()
+			if b.settle(); (b.storesHolding("pool#queue#slots") == 0) != late {
+				t.Errorf("late expiry %v: %d stores hold the queue lock", late, b.storesHolding("pool#queue#slots"))
+			}
+		})
+	}
+}
+
 func TestWaitBoundsTheCallOnALargeSemaphore(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		f.occupy(128)
