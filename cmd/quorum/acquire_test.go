@@ -139,10 +139,10 @@ func TestRunHasAFlagForTheMaximumHold(t *testing.T) {
 
 func TestHandleCoversGroupsSlotsAndSharedLocks(t *testing.T) {
 	t.Parallel()
-	for flag, rival := range map[string][]string{"--also=other": {"other"}, "--slots=1": {"--slots=1", "key"}, "--shared": {"key"}} {
+	for flag, contender := range map[string][]string{"--also=other": {"other"}, "--slots=1": {"--slots=1", "key"}, "--shared": {"key"}} {
 		t.Run(flag, func(t *testing.T) {
 			t.Parallel()
-			set, try := stores(t), append([]string{"acquire", "--try"}, rival...)
+			set, try := stores(t), append([]string{"acquire", "--try"}, contender...)
 			for _, release := range []func(*testing.T, string, ...string) *running{run, runElsewhere} {
 				handle := acquire(t, set, flag, "key")
 				run(t, set, try...).expect(exit.Held)

@@ -178,7 +178,7 @@ var columns = []column{
 	{"ErrCause", matches(atDeadline, held, errWhy)},
 	{"ErrNotRun", matches(atDeadline, held, quorum.ErrNotRun)},
 	{"ErrNamesHolder", func(w *world) {
-		if c, _ := atDeadline(w, held); !strings.Contains(fmt.Sprint(c.err), "rival-7") {
+		if c, _ := atDeadline(w, held); !strings.Contains(fmt.Sprint(c.err), "contender-7") {
 			w.failf("%v", c.err)
 		}
 	}},

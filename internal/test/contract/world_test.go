@@ -20,7 +20,7 @@ const (
 	rtt = 20 * ms // of the caller, unless a column changes it
 )
 
-// world is three memstores, the caller's process, and a rival's process without latency.
+// world is three memstores, the caller's process, and a contender's process without latency.
 type world struct {
 	t        *testing.T
 	row      *row
@@ -86,9 +86,9 @@ func (w *world) failf(format string, a ...any) {
 }
 func (w *world) fatalf(format string, a ...any) { w.failf(format, a...); panic(giveUp{}) }
 
-// block makes the rival hold what the row needs.
+// block makes the contender hold what the row needs.
 func (w *world) block(more ...quorum.Option) (release func()) {
-	o := append([]quorum.Option{quorum.Label("rival-7"), quorum.Wait(sec)}, more...)
+	o := append([]quorum.Option{quorum.Label("contender-7"), quorum.Wait(sec)}, more...)
 	if w.row.name == "Tick" {
 		o = append(o, quorum.LabelTick(tickAt.Format(time.RFC3339Nano)))
 	}
@@ -103,7 +103,7 @@ func (w *world) block(more ...quorum.Option) (release func()) {
 			h, err = w.them.Acquire(w.ctx, key, o...)
 		}
 		if err != nil {
-			w.t.Fatal("the rival: ", err)
+			w.t.Fatal("the contender: ", err)
 		}
 		held = append(held, h)
 	}
