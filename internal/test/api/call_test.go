@@ -66,3 +66,20 @@ func TestLeaseIsRenewedUntilTheLastDeadlineOfClose(t *testing.T) {
 		}
 	})
 }
+
+func TestExtensionsThatShareARoundGetTheLongestTTL(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		lease := must(t, b.locker(), "k")
+		b.faultAll(storetest.VerbExtend, storetest.Latency(50*time.Millisecond))
+		var all sync.WaitGroup
+		for _, ttl := range []time.Duration{20 * time.Second, 50 * time.Second, 30 * time.Second} { // the first starts a round
+			all.Go(func() {
+				if err := lease.Extend(t.Context(), ttl); err != nil || lease.Remaining() < ttl*9/10 {
+					t.Errorf("Extend(%v) = %v with %v left", ttl, err, lease.Remaining())
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		all.Wait()
+	})
+}
