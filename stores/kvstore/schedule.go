@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	batching "github.com/quorumlock/quorum/internal/batch"
 )
 
 // kind classifies jobs.
@@ -57,18 +59,23 @@ type scheduler struct {
 }
 
 // group identifies jobs that can share a turn. A group has one turn at a time, so that a client's
-// writes do not conflict with each other, unless a holder runs out of patience. A job with an empty key shares nothing.
+// writes do not conflict with each other, unless a holder runs out of patience.
 type group struct {
 	key   string
 	write bool
+	polls *batching.Caller // instead of a key: all polls of this caller
 }
+
+func (g group) sharesTurns() bool { return g.key != "" || g.polls != nil }
 
 // job is one caller's need for the driver.
 type job struct {
-	ctx   context.Context
-	kind  kind
-	group group
-	call  *call // nil unless the job is a request to the model
+	ctx    context.Context
+	kind   kind
+	group  group
+	call   *call            // nil unless the job is a request to the model
+	poll   *poll            // nil unless the job is a poll of a caller
+	caller *batching.Caller // limits the job to that caller's turns; may be nil
 	// run executes the jobs of a turn, and returns the error that ended it. It must return when ctx is done.
 	run func(ctx context.Context, jobs []*job) error
 
@@ -211,7 +218,7 @@ func (s *scheduler) dispatch() {
 		}
 		var jobs []*job
 		s.queue = slices.DeleteFunc(s.queue, func(j *job) bool {
-			if j != first && (j.group.key == "" || j.group != first.group) {
+			if j != first && (!j.group.sharesTurns() || j.group != first.group) {
 				return false
 			}
 			if s.drained != nil || s.tooLate(j, now) {
@@ -245,8 +252,9 @@ func (s *scheduler) next(now time.Time) (best *job) {
 		turns[t.kind.lane()]++
 	}
 	onlyHolders := len(s.running)-turns[holding] >= width
+	loads := s.callerLoads()
 	for _, j := range s.queue {
-		hasRoom := j.kind == holding || !onlyHolders
+		hasRoom := (j.kind == holding || !onlyHolders) && !s.waitsForCaller(j, loads[j.caller], now)
 		goesFirst := best == nil || turns[j.kind.lane()] < turns[best.kind.lane()]
 		if hasRoom && goesFirst && !now.Before(j.ready) && !s.waitsForGroup(j, now) {
 			best = j
@@ -265,7 +273,7 @@ func (s *scheduler) width() int {
 }
 
 func (s *scheduler) waitsForGroup(j *job, now time.Time) bool {
-	if j.group.key == "" || (j.kind == holding && !now.Before(j.impatient)) {
+	if !j.group.sharesTurns() || (j.kind == holding && !now.Before(j.impatient)) {
 		return false
 	}
 	return slices.ContainsFunc(s.running, func(t *turn) bool { return t.jobs[0].group == j.group })

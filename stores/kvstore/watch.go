@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	batching "github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
@@ -97,6 +98,9 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches.
 func (s *Store) pollOnce(ctx context.Context, r *quorum.Request) (snap *snapshot, err error) {
+	if local, _ := s.waiter(r.Key); local.caller != nil {
+		return s.pollFor(ctx, local.caller, r.Key, r.Limit)
+	}
 	select {
 	case s.polls <- struct{}{}:
 		defer func() { <-s.polls }()
@@ -131,6 +135,9 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		if i > 0 { // the waiters ahead will probably take as long as the last holder
 			pace = max(pace, w.held/2)
 		}
+		if local.caller != nil {
+			pace = min(pace, max(callerPoll, 5*shortest))
+		}
 		return min(time.Duration(i+1)*max(min(pace, queue[i].Claim/2), shortest), longestPoll)
 	}
 	if local.wait == quorum.WaitWatch {
@@ -141,12 +148,13 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 
 // waiter describes this client's last request that waits for a key.
 type waiter struct {
-	id   core.ID
-	wait quorum.WaitKind
+	id     core.ID
+	wait   quorum.WaitKind
+	caller *batching.Caller // may be nil
 }
 
 // noteWaiter records which owner the key's watchers poll for. A watch may start after the request.
-func (s *Store) noteWaiter(r *quorum.Request) {
+func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
 	if r.Wait == quorum.WaitNone {
 		return
 	}
@@ -155,7 +163,7 @@ func (s *Store) noteWaiter(r *quorum.Request) {
 	if len(s.waiters) >= maxCached+len(s.watchers) {
 		maps.DeleteFunc(s.waiters, func(key string, _ waiter) bool { return s.watchers[key] == nil })
 	}
-	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait}
+	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait, s.callerOf(ctx)}
 }
 
 // forgetWaiter records that the owner of a granted request no longer waits.

@@ -30,12 +30,14 @@ type batchCall = batch.Call[*operation, reply]
 // client waits for is excluded, because a batch would keep its row locked for longer. Renewals
 // are not, because holders watch their keys too, and each would need a separate commit.
 func (s *Store) batchable(o *operation) bool {
+	return s.fitsBatch(o) && (o.verb == quorum.VerbExtend || !s.listener.watching(o.Key))
+}
+
+// fitsBatch reports whether the server may be able to execute o in a batch.
+func (s *Store) fitsBatch(o *operation) bool {
 	fast := s.fast.Load()
 	mayBeInstalled := fast == fastAvailable || fast == fastUnknown
-	if !o.hasFastPath() || !mayBeInstalled {
-		return false
-	}
-	return o.verb == quorum.VerbExtend || !s.listener.watching(o.Key)
+	return o.hasFastPath() && mayBeInstalled
 }
 
 // compatible reports whether two calls may share a batch. Releases are kept apart from votes,

@@ -63,7 +63,11 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 		}
 	}
 	a, err := reply{}, errNotBatched
-	if ctx.Err() == nil && s.batchable(o) {
+	switch caller := s.callerOf(ctx, o); {
+	case ctx.Err() != nil: // finish reports it as undelivered
+	case caller != nil:
+		a, err = s.sendFor(ctx, caller, o)
+	case s.batchable(o):
 		a, err = s.batcher.Do(ctx, o.Key, o)
 	}
 	return s.finish(ctx, o, a, err)

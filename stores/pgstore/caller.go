@@ -1,0 +1,46 @@
+package pgstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
+)
+
+// This file sends the requests of one [batch.Caller] on one connection at a time. A call that waits for
+// all slots of a semaphore would otherwise open a connection for each.
+
+// callerOf returns the caller whose connection o shares, or nil. A renewal never waits for that connection.
+func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
+	if o.verb == quorum.VerbExtend || !s.fitsBatch(o) {
+		return nil
+	}
+	return batch.CallerOf(ctx)
+}
+
+// sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
+func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
+	batcher := batch.For(caller, s, func() *batch.Batcher[*operation, reply] {
+		// Behind a slow or dead connection, requests get another one while most of their time is left.
+		return &batch.Batcher[*operation, reply]{
+			Send: s.sendAtLeastOne, Compatible: compatible, Lanes: 1, MaxSize: maxBatch, MaxStall: o.Limit / 4,
+		}
+	})
+	for {
+		a, err := batcher.Do(ctx, o.Key, o)
+		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
+			return a, err
+		}
+	}
+}
+
+// sendAtLeastOne is like sendCalls, but sends the first call alone if the batch has skipped them all.
+// That call waits for its row, so repeated batches make progress.
+func (s *Store) sendAtLeastOne(ctx context.Context, calls []*batchCall) {
+	s.sendCalls(ctx, calls)
+	if !slices.ContainsFunc(calls, func(c *batchCall) bool { return !errors.Is(c.Err, errNotBatched) }) {
+		s.sendCalls(ctx, calls[:1])
+	}
+}
