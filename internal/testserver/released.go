@@ -28,12 +28,14 @@ const (
 	FifthRelease Release = "917feeac71556b3170a2cb5e36d4d3e22e08425c"
 	// SixthRelease is the first whose waiters linger on Redis.
 	SixthRelease Release = "ad3767b6ae922e96892366bc5c6d073c272feaab"
+	// SeventhRelease is the first whose semaphores serve their waiters in order.
+	SeventhRelease Release = "8c4bac553841be0d9c076b68c171dfe231a0f514"
 	// LatestRelease is the most recent release.
-	LatestRelease = SixthRelease
+	LatestRelease = SeventhRelease
 )
 
 // Releases lists all earlier releases, oldest first.
-var Releases = []Release{FirstRelease, SecondRelease, ThirdRelease, FourthRelease, FifthRelease, SixthRelease}
+var Releases = []Release{FirstRelease, SecondRelease, ThirdRelease, FourthRelease, FifthRelease, SixthRelease, SeventhRelease}
 
 // ReleasesSince returns the releases with which to run a mixed-version test that needs the features
 // of oldest. So that CI does not grow with each release, those are only oldest and [LatestRelease],
