@@ -102,6 +102,9 @@ func collectUses(t *testing.T, std types.Importer, used map[string]string) {
 }
 
 func isReleasedUser(imported string) bool {
+	if dirOf(imported) == "mw" { // unlike the modules below it, it is upgraded together with the engine
+		return false
+	}
 	return slices.ContainsFunc(releasedUsers, func(dir string) bool { return matchesDir(dir, dirOf(imported)) })
 }
 
