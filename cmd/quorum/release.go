@@ -43,6 +43,9 @@ func withHandle(run func(ctx context.Context, stores *storeFlags, h handle, stdo
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		h, err := parseHandle(args[0])
+		if errors.Is(err, errNotAHandle) && cmd.Name() == "release" {
+			return &advisedError{err, "if the handle is lost or the holder is stuck, use quorum force KEY"}
+		}
 		if err != nil {
 			return err
 		}

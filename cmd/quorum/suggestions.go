@@ -26,8 +26,9 @@ var flagEquivalents = map[string]string{
 
 // commandEquivalents maps commonly guessed subcommands to their equivalents.
 var commandEquivalents = map[string]string{
-	"ls": "list", "show": "status", "unlock": "release", "break": "force",
+	"ls": "list", "show": "status", "break": "force",
 	"lock": "run", "exec": "run", "setup": "init",
+	"unlock": "release HANDLE for a lock from quorum acquire, or quorum force KEY if the holder is stuck",
 }
 
 // unknownFlag matches pflag's errors. pflag parses a long name with a single dash as a sequence of

@@ -110,3 +110,13 @@ func TestShellCompletionIsListedAndOffersValues(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlockingByKeyLeadsToForce(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	run(t, set, "unlock", "key").expect(exit.Usage).mentions("quorum release HANDLE", "quorum force KEY")
+	run(t, set, "release", "key").expect(exit.Usage).mentions("not the key", "quorum force KEY")
+	if r := run(t, set, "held", "key").expect(exit.Usage); strings.Contains(r.stderr.String(), "force") {
+		t.Errorf("a command that only reads advises an eviction: %s", r.stderr)
+	}
+}
