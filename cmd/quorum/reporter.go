@@ -20,6 +20,7 @@ type reporter struct {
 	stderr  io.Writer
 	silent  bool              // suppresses messages about contention
 	waits   bool              // the subcommand waits for stores that cannot vote yet
+	slots   int               // the size of the semaphore that the subcommand acquires, or 0
 	waiting chan quorum.Event // the latest event about waiting, for reportWaiting
 	printed sync.Map          // messages already printed, to suppress duplicates
 	// renewalFailed is when a failed renewal was last reported, in Unix
@@ -129,13 +130,10 @@ func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quor
 	if !errors.Is(e.Err, quorum.ErrHeld) {
 		return fmt.Sprintf("%s: %s", view.RootCause("", e.Err), r.causes(e.Votes))
 	}
-	reason, details := "held by "+cmp.Or(view.Label(e.Label), "another client"), ""
-	if e.Left > 0 {
-		details = fmt.Sprintf(", expires in %s unless renewed", view.Time(e.Left))
+	if r.slots > 0 {
+		return r.slotWaitReason(e)
 	}
-	if e.Place > 0 {
-		details += fmt.Sprintf(", queue position %d", e.Place)
-	}
+	reason, details := "held by "+cmp.Or(view.Label(e.Label), "another client"), waitDetails(e)
 	status, err := locker.Inspect(writeprobe.Skip(ctx), e.Key)
 	if err != nil {
 		return reason + details
@@ -148,6 +146,17 @@ func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quor
 		}
 	}
 	return reason + details
+}
+
+// waitDetails describes the expiry of the holder's lease and the queue position, if they are known.
+func waitDetails(e quorum.Event) (details string) {
+	if e.Left > 0 {
+		details = fmt.Sprintf(", expires in %s unless renewed", view.Time(e.Left))
+	}
+	if e.Place > 0 {
+		details += fmt.Sprintf(", queue position %d", e.Place)
+	}
+	return details
 }
 
 // reportClose reports an error from Locker.Close, with one line for each store that still has a

@@ -108,6 +108,7 @@ func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileW
 		return nil, nil, err
 	}
 	s.reporter.silent = r.expectsConflict() || (r.once != "" && !onTerminal()) // cron would send mail whenever another machine runs the job
+	s.reporter.slots = r.slots
 	s.reporter.waits = !r.waitLimited || r.wait > 0
 	return s, watcher, nil
 }

@@ -146,7 +146,7 @@ func (r *runFlags) acquireChecked(ctx context.Context, s *session, key string) (
 			return held, err
 		}
 		if errors.Is(err, quorum.ErrNoQuorum) {
-			s.reporter.once("waiting for %q: %s", key, nestedWaitReason(err))
+			s.reporter.once("waiting for %q: %s", key, s.reporter.nestedWaitReason(key, err))
 		}
 		if !pause(ctx, deadlockCheckInterval) {
 			return nil, err
@@ -214,7 +214,7 @@ func (r *runFlags) acquireNested(ctx context.Context, s *session, key string) (l
 			return nil, err
 		}
 		if round.wait > 0 && !(contended && s.reporter.silent) {
-			s.reporter.once("waiting for %q: %s", key, nestedWaitReason(err))
+			s.reporter.once("waiting for %q: %s", key, s.reporter.nestedWaitReason(key, err))
 		}
 		round.wait = deadlockCheckInterval
 		if r.waitLimited {
@@ -223,11 +223,14 @@ func (r *runFlags) acquireNested(ctx context.Context, s *session, key string) (l
 	}
 }
 
-func nestedWaitReason(err error) string {
-	if errors.Is(err, quorum.ErrHeld) {
-		return "held by other clients"
+func (r *reporter) nestedWaitReason(key string, err error) string {
+	switch {
+	case !errors.Is(err, quorum.ErrHeld):
+		return "quorum unavailable"
+	case r.slots > 0:
+		return r.slotWaitReason(quorum.Event{Key: key})
 	}
-	return "quorum unavailable"
+	return "held by other clients"
 }
 
 // checkSlots returns a [*deadlockError] if each of the n slots belongs to a quorum run that encloses
