@@ -12,7 +12,7 @@ TIME ?= 30m
 SIM_TIME ?= 10m
 TTL ?= 3s
 
-.PHONY: help affected check rules cross test test-integration test-matrix soak race sim sim-replay sim-bugs sim-protocol exhaustive torture fuzz oldest frozen bench benchmarks servers clean
+.PHONY: help affected check rules cross test test-integration test-matrix soak race compare sim sim-replay sim-bugs sim-protocol exhaustive torture fuzz oldest frozen bench benchmarks servers clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-18s%s\n", $$1, $$2 }'
@@ -53,6 +53,9 @@ soak: ## run all tests at full size, which takes an hour or two
 
 race: ## run the race detector on the root module, the simulation and the Redis store, or only on STORE
 	@scripts/test race $(STORE)
+
+compare: ## list the workloads that are clearly worse than on BASE, which defaults to the last release; ROWS=7,20-30 or PRIMITIVE=slots selects some
+	@BASE='$(BASE)' scripts/compare $(if $(ROWS),-rows '$(ROWS)') $(if $(PRIMITIVE),-primitive '$(PRIMITIVE)')
 
 sim: ## simulate the whole library on every core for SIM_TIME (10m) with new seeds or those that SEED selects, or run SEEDS seeds from FIRST (1)
 	scripts/sim $(if $(SEEDS),-seed $(or $(FIRST),1) -seeds $(SEEDS),-seed-from $(or $(SEED),$$(date +%s)) -for $(SIM_TIME))

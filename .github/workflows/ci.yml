@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [pins, check, cross, test, sim, integration, race, torture] # the default steps of .ci/run
+        step: [pins, check, cross, test, sim, compare, integration, race, torture] # the default steps of .ci/run
     runs-on: ubuntu-latest
     timeout-minutes: 75
     container:
@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the pins and the compatibility tests refer to earlier commits
+          fetch-depth: 0 # the pins, the comparison and the compatibility tests refer to earlier commits
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.step }}
