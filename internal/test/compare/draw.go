@@ -13,6 +13,8 @@ const (
 	// These limits bound the CPU time of a row.
 	maxCalls    = 1200
 	maxRenewals = 2400
+	maxSearch   = 1000 // the stores times the slots times the processes of a semaphore
+	maxPolling  = 24   // the calls of a burst behind a pooler
 
 	// minBacklog is the number of calls that must arrive during the fault of a backlog scenario.
 	minBacklog = 100
@@ -134,11 +136,15 @@ func withBacklog(w *workload, r *rand.Rand) {
 	w.ttl = pick[time.Duration](r, 3, 5) * time.Second
 	w.faultLength = pick[time.Duration](r, 2, 3, 4) * time.Second
 	w.load = halfLoad
+	roundTrips := []time.Duration{ms / 2, 2 * ms, 10 * ms}
 	if w.isSemaphore() {
+		// With a distant store, the slots turn over faster than a single queue can admit callers.
+		roundTrips = []time.Duration{20 * ms, 40 * ms}
 		w.size = pick(r, 8, 16, 32)
+		w.stores, w.wakeup = 1, pick(r, linger, watch) // more stores or polling take too much CPU time
 	}
 	for {
-		w.roundTrip = pick(r, ms/2, 2*ms, 10*ms, 20*ms)
+		w.roundTrip = pick(r, roundTrips...)
 		w.hold = pick(r, 5*ms, 10*ms, 50*ms, 100*ms, 200*ms)
 		if w.callsIn(w.faultLength) >= minBacklog {
 			return
@@ -148,7 +154,12 @@ func withBacklog(w *workload, r *rand.Rand) {
 
 func (w workload) isAffordable() bool {
 	const renewalsPerTTL = 3
-	if renewalsPerTTL*w.size*int(w.length()/w.ttl) > maxRenewals {
+	switch {
+	case renewalsPerTTL*w.size*int(w.length()/w.ttl) > maxRenewals:
+		return false
+	case w.isSemaphore() && w.stores*w.size*w.processes > maxSearch:
+		return false
+	case w.wakeup == pooler && w.burst > maxPolling:
 		return false
 	}
 	return w.isService() || w.callsIn(w.length()) <= maxCalls

@@ -64,7 +64,7 @@ func printTrial(w workload, trial int) {
 	test := func(t *testing.T) {
 		var result outcomes
 		synctest.Test(t, func(*testing.T) {
-			startReplay(uint64(w.seed)<<32+uint64(trial))
+			startReplay(uint64(w.seed)<<32 + uint64(trial))
 			result = simulate(w, trial)
 		})
 		fmt.Printf("%s\n", must(json.Marshal(result)))
