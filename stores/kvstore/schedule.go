@@ -63,10 +63,10 @@ type scheduler struct {
 type group struct {
 	key   string
 	write bool
-	polls *batching.Caller // instead of a key: all polls of this caller
+	reads *batching.Caller // instead of a key: the shared reads of this caller
 }
 
-func (g group) sharesTurns() bool { return g.key != "" || g.polls != nil }
+func (g group) sharesTurns() bool { return g.key != "" || g.reads != nil }
 
 // job is one caller's need for the driver.
 type job struct {
@@ -74,7 +74,7 @@ type job struct {
 	kind   kind
 	group  group
 	call   *call            // nil unless the job is a request to the model
-	poll   *poll            // nil unless the job is a poll of a caller
+	read   *sharedRead      // nil unless the job is one
 	caller *batching.Caller // limits the job to that caller's turns; may be nil
 	// run executes the jobs of a turn, and returns the error that ended it. It must return when ctx is done.
 	run func(ctx context.Context, jobs []*job) error

@@ -17,6 +17,7 @@ import (
 const (
 	longestPoll     = time.Second            // for a waiter far back in the queue
 	longestUnqueued = 250 * time.Millisecond // for a waiter that is not in the queue
+	longestShared   = 50 * time.Millisecond  // for a waiter whose polls share a request
 	// Holders watch only to learn of Force before their next renewal, so they share a budget of one
 	// poll per holderPoll. Otherwise thousands of leases would poll more than they renew.
 	holderPoll = 100 * time.Millisecond
@@ -91,6 +92,9 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		if polled.IsZero() {
 			w.start(snap.entry)
 		}
+		if local.origin.MaySkipQueue {
+			w.offerIfFree(local.id)
+		}
 		polled = time.Now()
 	}
 }
@@ -98,8 +102,8 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches.
 func (s *Store) pollOnce(ctx context.Context, r *quorum.Request) (snap *snapshot, err error) {
-	if local, _ := s.waiter(r.Key); local.caller != nil {
-		return s.pollFor(ctx, local.caller, r.Key, r.Limit)
+	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
+		return s.readShared(ctx, local.origin.Caller, r)
 	}
 	select {
 	case s.polls <- struct{}{}:
@@ -131,16 +135,16 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		return max(time.Duration(watched)*holderPoll, longestPoll)
 	}
 	pace, queue := max(w.seen/10, time.Since(w.changed)/100), w.last.lock.state.Queue
+	if local.origin.Caller != nil { // the length of its turns is no guide, because it includes waits for the connection
+		pace = min(pace, max(longestShared, 2*shortest))
+	}
 	if i := slices.IndexFunc(queue, func(e model.Entry) bool { return e.Owner.ID == local.id }); i >= 0 {
 		if i > 0 { // the waiters ahead will probably take as long as the last holder
 			pace = max(pace, w.held/2)
 		}
-		if local.caller != nil {
-			pace = min(pace, max(callerPoll, 5*shortest))
-		}
 		return min(time.Duration(i+1)*max(min(pace, queue[i].Claim/2), shortest), longestPoll)
 	}
-	if local.wait == quorum.WaitWatch {
+	if local.wait == quorum.WaitWatch || local.origin.MaySkipQueue {
 		return max(min(pace, longestUnqueued), shortest)
 	}
 	return longestPoll
@@ -150,7 +154,7 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 type waiter struct {
 	id     core.ID
 	wait   quorum.WaitKind
-	caller *batching.Caller // may be nil
+	origin batching.Origin
 }
 
 // noteWaiter records which owner the key's watchers poll for. A watch may start after the request.
@@ -163,7 +167,7 @@ func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
 	if len(s.waiters) >= maxCached+len(s.watchers) {
 		maps.DeleteFunc(s.waiters, func(key string, _ waiter) bool { return s.watchers[key] == nil })
 	}
-	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait, s.callerOf(ctx)}
+	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait, s.originOf(ctx, request.Acquire, r)}
 }
 
 // forgetWaiter records that the owner of a granted request no longer waits.
@@ -187,6 +191,15 @@ func (w *watcher) start(e *entry) {
 	defer w.mu.Unlock()
 	w.last, w.observed = e, time.Now()
 	w.tell(quorum.Wake{Kind: quorum.WakeStarted})
+}
+
+// offerIfFree announces a turn to a waiter without an entry, if nobody holds the lock or queues for it.
+func (w *watcher) offerIfFree(id core.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if l := &w.last.lock; l.isFree() {
+		w.tell(quorum.Wake{Kind: quorum.WakeTurn, Owner: quorum.Owner{ID: quorum.OwnerID(id)}.Digest(), Counter: l.state.Counter})
+	}
 }
 
 // observe reports the differences between e and the previous version. Versions that arrive out of

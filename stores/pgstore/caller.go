@@ -17,7 +17,7 @@ func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
 	if o.verb == quorum.VerbExtend || !s.fitsBatch(o) {
 		return nil
 	}
-	return batch.CallerOf(ctx)
+	return batch.OriginOf(ctx).Caller
 }
 
 // sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
