@@ -34,6 +34,7 @@ type Footprint struct {
 // ConnectionLimits are the most connections that one client may have open.
 type ConnectionLimits struct {
 	Idle   int // while it uses at most one free lock at a time
+	Slots  int // while one call waits for a semaphore with 20 slots
 	Loaded int // while it waits for 20 keys or contends for them
 	After  int // once it is idle again
 	Closed int // after Close, if the client library shares them within the process
@@ -61,16 +62,21 @@ func (f Footprint) Run(t *testing.T) {
 	Cycle(t, client.locks, "first")
 	f.idle(t, "an idle client", client, f.Connections.Idle)
 	f.freeKeys(t, client)
+	f.semaphore(t, other)
 	f.standby(t, client, other)
 	f.contendedKeys(t, client, other)
 	f.idle(t, "after the load", client, f.Connections.After)
-	for _, c := range []*meteredClient{client, other} {
-		if err := errors.Join(c.locks.Close(t.Context()), c.set.Close(), c.failure()); err != nil {
-			t.Error(err)
-		}
-		if !eventually(settleLimit, func() bool { return c.connections() <= f.Connections.Closed }) {
-			t.Errorf("after Close: %d connections, want at most %d", c.connections(), f.Connections.Closed)
-		}
+	f.close(t, client)
+	f.close(t, other)
+}
+
+// close closes a client, which must not have reported a failure.
+func (f Footprint) close(t *testing.T, c *meteredClient) {
+	if err := errors.Join(c.locks.Close(t.Context()), c.set.Close(), c.failure()); err != nil {
+		t.Error(err)
+	}
+	if !eventually(settleLimit, func() bool { return c.connections() <= f.Connections.Closed }) {
+		t.Errorf("after Close: %d connections, want at most %d", c.connections(), f.Connections.Closed)
 	}
 }
 
@@ -99,6 +105,46 @@ func (f Footprint) freeKeys(t *testing.T, c *meteredClient) {
 	used.check(t, "free keys", f.Connections.Idle, f.Requests.Free*footprintKeys+used.background())
 }
 
+// semaphore lets one call of a new client wait for a full semaphore, and then take over a slot.
+func (f Footprint) semaphore(t *testing.T, holder *meteredClient) {
+	const key = "semaphore"
+	if !holder.set.Limits().Shares {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), awaitLimit)
+	var waiter sync.WaitGroup
+	defer func() { cancel(); waiter.Wait() }()
+	held := make([]*quorum.Slot, footprintKeys)
+	var err error
+	for i := range held {
+		if held[i], err = holder.acquireSlot(ctx, key); err != nil {
+			t.Fatalf("fill the semaphore: %v", err)
+		}
+	}
+	c := newMeteredClient(t, f)
+	Cycle(t, c.locks, "first")
+	var slot *quorum.Slot
+	used := c.measure(func() {
+		waiter.Go(func() { slot, err = c.acquireSlot(ctx, key) }) // exits with ctx at the latest
+		Await(t, "the call to wait for a slot", func() bool { return c.waitsFor(key) || c.failure() != nil })
+		if err := held[0].Release(ctx); err != nil {
+			t.Fatalf("release a slot: %v", err)
+		}
+		waiter.Wait()
+		time.Sleep(idlePeriod) // the call leaves the other queues in the background
+	})
+	if err != nil {
+		t.Fatalf("a contended semaphore: %v", err)
+	}
+	used.check(t, "a contended semaphore", f.Connections.Slots, f.polls(used))
+	for _, slot := range append(held[1:], slot) {
+		if err := slot.Release(ctx); err != nil {
+			t.Fatalf("release a slot: %v", err)
+		}
+	}
+	f.close(t, c)
+}
+
 // standby lets c wait for keys that holder holds, until it has reported each wait, and then take them over.
 func (f Footprint) standby(t *testing.T, c, holder *meteredClient) {
 	ctx, cancel := context.WithTimeout(t.Context(), awaitLimit)
@@ -113,7 +159,9 @@ func (f Footprint) standby(t *testing.T, c, holder *meteredClient) {
 		for i, lease := range held {
 			waiters.Go(func() { errs[i] = c.use(ctx, lease.Key(), 0) }) // exits with ctx at the latest
 		}
-		Await(t, "the standby to wait for every key", func() bool { return c.waitsFor(held) || c.failure() != nil })
+		for _, lease := range held {
+			Await(t, "the standby to wait for every key", func() bool { return c.waitsFor(lease.Key()) || c.failure() != nil })
+		}
 	})
 	used.check(t, "a standby", f.Connections.Loaded, f.polls(used))
 

@@ -5,7 +5,6 @@ package acceptance
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -65,6 +64,15 @@ func (c *meteredClient) use(ctx context.Context, key string, hold time.Duration)
 	return lease.Release(ctx)
 }
 
+// acquireSlot waits for one of footprintKeys slots.
+func (c *meteredClient) acquireSlot(ctx context.Context, key string) (*quorum.Slot, error) {
+	slots, err := c.locks.Slots(key, footprintKeys)
+	if err != nil {
+		return nil, err
+	}
+	return slots.Acquire(ctx)
+}
+
 // measure returns what the client uses while workload runs.
 func (c *meteredClient) measure(workload func()) (used usage) {
 	began, before := time.Now(), c.requests()
@@ -89,11 +97,11 @@ func (c *meteredClient) measure(workload func()) (used usage) {
 	return
 }
 
-// waitsFor reports whether the client has reported a wait for the key of every lease.
-func (c *meteredClient) waitsFor(leases []*quorum.Lease) bool {
+// waitsFor reports whether the client has reported a wait for the key.
+func (c *meteredClient) waitsFor(key string) bool {
 	c.events.mu.Lock()
 	defer c.events.mu.Unlock()
-	return !slices.ContainsFunc(leases, func(l *quorum.Lease) bool { return !c.events.waiting[l.Key()] })
+	return c.events.waiting[key]
 }
 
 // failure describes the first event that has reported a failure, including one that no call returned.

@@ -16,7 +16,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      etcdstore.Opener(),
 		Server:      testserver.Etcd(t).Addr,
 		DSN:         func(addr string) string { return "etcd://" + addr + "?name=a" },
-		Connections: acceptance.ConnectionLimits{Idle: 1, Loaded: 1, After: 1},
+		Connections: acceptance.ConnectionLimits{Idle: 1, Slots: 1, Loaded: 1, After: 1},
 		Requests:    acceptance.RequestLimits{Free: 4, Waiting: 6, Contended: 10},
 	}.Run(t)
 }

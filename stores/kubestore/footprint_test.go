@@ -20,7 +20,7 @@ func TestFootprint(t *testing.T) {
 		DSN: func(addr string) string {
 			return "kube://" + namespace + "?name=a&kubeconfig=" + url.QueryEscape(kubeconfigVia(t, node, addr))
 		},
-		Connections: acceptance.ConnectionLimits{Idle: 1, Loaded: 1, After: 1, Closed: 1},
+		Connections: acceptance.ConnectionLimits{Idle: 1, Slots: 1, Loaded: 1, After: 1, Closed: 1},
 		Requests:    acceptance.RequestLimits{Free: 12, Waiting: 10, Contended: 15},
 	}.Run(t)
 }

@@ -85,15 +85,12 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r)
+		snap, err := s.pollOnce(ctx, r, w)
 		if err != nil {
 			return err
 		}
 		if polled.IsZero() {
 			w.start(snap.entry)
-		}
-		if local.origin.MaySkipQueue {
-			w.offerIfFree(local.id)
 		}
 		polled = time.Now()
 	}
@@ -101,9 +98,10 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request) (snap *snapshot, err error) {
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher) (snap *snapshot, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
-		return s.readShared(ctx, local.origin.Caller, r)
+		offer := func() bool { return w.offerIfFree(local) }
+		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, offer: offer})
 	}
 	select {
 	case s.polls <- struct{}{}:
@@ -194,12 +192,14 @@ func (w *watcher) start(e *entry) {
 }
 
 // offerIfFree announces a turn to a waiter without an entry, if nobody holds the lock or queues for it.
-func (w *watcher) offerIfFree(id core.ID) {
+func (w *watcher) offerIfFree(to waiter) (offered bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l := &w.last.lock; l.isFree() {
-		w.tell(quorum.Wake{Kind: quorum.WakeTurn, Owner: quorum.Owner{ID: quorum.OwnerID(id)}.Digest(), Counter: l.state.Counter})
+	if !to.origin.MaySkipQueue || w.last == nil || !w.last.lock.isFree() {
+		return false
 	}
+	w.tell(quorum.Wake{Kind: quorum.WakeTurn, Owner: quorum.Owner{ID: quorum.OwnerID(to.id)}.Digest(), Counter: w.last.lock.state.Counter})
+	return true
 }
 
 // observe reports the differences between e and the previous version. Versions that arrive out of

@@ -16,7 +16,7 @@ func TestFootprint(t *testing.T) {
 			Opener:      mysqlstore.Opener(),
 			Server:      server.Addr,
 			DSN:         func(addr string) string { return at(addr, table) },
-			Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: 16, After: 16},
+			Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 3, Loaded: 16, After: 16},
 			Requests:    acceptance.RequestLimits{Free: 3, Waiting: 30, Contended: 8},
 		}.Run(t)
 	})

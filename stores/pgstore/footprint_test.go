@@ -18,7 +18,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      pgstore.Opener(),
 		Server:      testserver.Postgres(t).Addr,
 		DSN:         func(addr string) string { return "postgres://postgres@" + addr + "/postgres?name=a&sslmode=disable" },
-		Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: most, After: most},
+		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 3, Loaded: most, After: most},
 		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 5, Contended: 5},
 	}.Run(t)
 }

@@ -16,7 +16,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      redisstore.Opener(),
 		Server:      testserver.Redis(t).Addr,
 		DSN:         func(addr string) string { return "redis://" + addr + "?name=a" },
-		Connections: acceptance.ConnectionLimits{Idle: 4, Loaded: 8, After: 8},
+		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 8, Loaded: 8, After: 8},
 		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 8, Contended: 5},
 	}.Run(t)
 }
