@@ -7,7 +7,15 @@ import (
 
 // intendedChanges lists what has deliberately become worse since the last release, which empties the
 // list. intended_test.go has an example, and checks that the list is short and its entries are narrow.
-var intendedChanges = []intendedChange{}
+var intendedChanges = []intendedChange{{
+	since:     "8c4bac55",
+	primitive: slots,
+	where:     func(w workload) bool { return w.newSlots && w.burst > w.size },
+	outcome:   requests,
+	factor:    3.5,
+	reason:    "Callers that know nothing about the holds search for a free slot before they queue, so that none stays empty.",
+	note:      "In a burst, a semaphore sends up to 3.5 times as many requests per grant",
+}}
 
 // intendedChange accepts a bounded change of one outcome. It cannot excuse a crash, overlapping
 // holders or a missed recovery.
