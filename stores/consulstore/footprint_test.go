@@ -16,7 +16,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      consulstore.Opener(),
 		Server:      testserver.Consul(t).Addr,
 		DSN:         func(addr string) string { return "consul://" + addr + "?name=a" },
-		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 10, Loaded: 65, After: 64},
+		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 14, Loaded: 65, After: 64},
 		Requests:    acceptance.RequestLimits{Free: 8, Waiting: 10, Contended: 15},
 	}.Run(t)
 }

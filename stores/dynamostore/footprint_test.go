@@ -17,7 +17,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      dynamostore.Opener(),
 		Server:      server.Addr,
 		DSN:         func(addr string) string { return table{"http://" + addr, testserver.DynaliteTable}.dsn() },
-		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 8, Loaded: 40, After: 40},
+		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 14, Loaded: 40, After: 40},
 		Requests:    acceptance.RequestLimits{Free: 5, Waiting: 30, Contended: 10},
 	}.Run(t)
 }

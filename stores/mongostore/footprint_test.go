@@ -16,7 +16,7 @@ func TestFootprint(t *testing.T) {
 		Opener:      mongostore.Opener(),
 		Server:      testserver.NewMongoDB(t).Addr(),
 		DSN:         func(addr string) string { return "mongodb://" + addr + "/locks?name=a&directConnection=true" },
-		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 30, Loaded: 30, After: 30},
+		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 36, Loaded: 30, After: 30}, // a slot's waiter can use all 32 turns of kvstore
 		Requests:    acceptance.RequestLimits{Free: 6, Waiting: 40, Contended: 10},
 	}.Run(t)
 }

@@ -1,0 +1,32 @@
+//go:build unix
+
+package pgstore_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
+)
+
+// A batch skips a request that only joins the queue of a key without a row.
+func TestCallerCompletesRequestsThatEveryBatchSkips(t *testing.T) {
+	s, _, _ := fresh(t)
+	ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), time.Minute)
+	defer cancel()
+	var all sync.WaitGroup
+	for i := range 20 {
+		r := newRequest(fmt.Sprint("k#", i), owner())
+		r.Wait, r.Keep, r.Claim = quorum.WaitQueue, time.Second, time.Second
+		all.Go(func() {
+			if _, err := s.Acquire(ctx, r); quorum.OutcomeOf(err) != quorum.OutcomeReady {
+				t.Errorf("Acquire of %s = %v, want its turn", r.Key, err)
+			}
+		})
+	}
+	all.Wait()
+}
