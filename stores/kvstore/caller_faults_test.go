@@ -92,15 +92,21 @@ func TestOneHungPollIsNotAnOutageForASlotWaiter(t *testing.T) {
 	}
 }
 
+// plainPool is a Pool that is not a Pipeliner.
+type plainPool struct{ kvstore.Driver }
+
+func (plainPool) Connections() int { return 16 }
+
 // The contract of Driver.Get allows a round trip for each key.
 func TestSemaphoreOnAPoolThatReadsKeysSequentially(t *testing.T) {
 	const n, roundTrip = 100, 20 * ms
 	synctest.Test(t, func(t *testing.T) {
 		server := initialized(t)
 		occupySlots(t, server, n)
-		l, _ := sqlClient(t, delayedByContent{Driver: server, get: func(keys []string) time.Duration {
+		sequential := delayedByContent{Driver: server, get: func(keys []string) time.Duration {
 			return time.Duration(len(keys)-1) * roundTrip
-		}}, roundTrip)
+		}}
+		l := process(t, plainPool{newPool(sequential, roundTrip, roundTrip, 0)}, kvstore.Config{Cost: 1})
 		if _, err := acquireSlot(t.Context(), l, n, quorum.Wait(15*time.Second), quorum.FailOnOutage()); !errors.Is(err, quorum.ErrHeld) {
 			t.Errorf("Acquire = %v, want ErrHeld", err)
 		}

@@ -90,8 +90,8 @@ type Status struct {
 }
 
 // Pool is implemented by drivers whose requests may have to wait for a connection. The store then sends
-// fewer at a time, so that a renewal does not wait in the driver behind many other requests. It also
-// reads all slots of a semaphore in one Get, which may then have 1,001 keys.
+// fewer at a time, so that a renewal does not wait in the driver behind many other requests. If the driver
+// is also a [Pipeliner], the store reads all slots of a semaphore in one Get, which may then have 1,001 keys.
 type Pool interface {
 	// Connections returns how many requests the driver can currently execute at a time. It must not block.
 	Connections() int

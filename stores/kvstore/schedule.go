@@ -76,6 +76,7 @@ type job struct {
 	call   *call            // nil unless the job is a request to the model
 	read   *sharedRead      // nil unless the job is one
 	caller *batching.Caller // limits the job to that caller's turns; may be nil
+	stall  time.Duration    // after which the caller's other jobs stop waiting for this one's turn
 	// run executes the jobs of a turn, and returns the error that ended it. It must return when ctx is done.
 	run func(ctx context.Context, jobs []*job) error
 
@@ -147,11 +148,7 @@ func (s *scheduler) await(j *job) (*turn, error) {
 		return nil, err
 	}
 	if due := s.enqueue(j); due > 0 {
-		defer time.AfterFunc(due, func() { // exits without blocking
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.dispatch()
-		}).Stop()
+		defer s.dispatchAfter(due).Stop()
 	}
 	select {
 	case <-j.admitted:
@@ -163,6 +160,15 @@ func (s *scheduler) await(j *job) (*turn, error) {
 		s.mu.Unlock()
 	}
 	return j.turn, j.rejected
+}
+
+// dispatchAfter starts the jobs that are waiting only for d to pass.
+func (s *scheduler) dispatchAfter(d time.Duration) *time.Timer {
+	return time.AfterFunc(d, func() { // exits without blocking
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.dispatch()
+	})
 }
 
 // enqueue adds a job. Unless it was admitted, due is the time after which it may start even if no turn
@@ -252,7 +258,7 @@ func (s *scheduler) next(now time.Time) (best *job) {
 		turns[t.kind.lane()]++
 	}
 	onlyHolders := len(s.running)-turns[holding] >= width
-	loads := s.callerLoads()
+	loads := s.callerLoads(now)
 	for _, j := range s.queue {
 		hasRoom := (j.kind == holding || !onlyHolders) && !s.waitsForCaller(j, loads[j.caller], now)
 		goesFirst := best == nil || turns[j.kind.lane()] < turns[best.kind.lane()]
@@ -337,6 +343,9 @@ func (s *scheduler) execute(t *turn) (err error) {
 		s.learn(t, err)
 		s.dispatch()
 	}()
+	if j := t.jobs[0]; j.caller != nil {
+		defer s.dispatchAfter(j.stall).Stop()
+	}
 	return t.jobs[0].run(t.ctx, t.jobs)
 }
 

@@ -17,7 +17,6 @@ import (
 const (
 	longestPoll     = time.Second            // for a waiter far back in the queue
 	longestUnqueued = 250 * time.Millisecond // for a waiter that is not in the queue
-	longestShared   = 50 * time.Millisecond  // for a waiter whose polls share a request
 	// Holders watch only to learn of Force before their next renewal, so they share a budget of one
 	// poll per holderPoll. Otherwise thousands of leases would poll more than they renew.
 	holderPoll = 100 * time.Millisecond
@@ -77,7 +76,12 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		if local.wait != quorum.WaitNone && !s.yieldOf(r.Key).forgotten() {
 			local.wait = quorum.WaitWatch // without an entry it gets no turn, and must notice a free lock itself
 		}
-		timer.Reset(time.Until(polled.Add(w.interval(local, watched, shortest))))
+		interval := w.interval(local, watched, shortest)
+		next := polled.Add(interval)
+		if beat := sharedPoll(watched); local.origin.Caller != nil && interval >= beat {
+			next = s.created.Add(next.Sub(s.created).Round(beat)) // polls share a request only if they coincide
+		}
+		timer.Reset(time.Until(next))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -94,6 +98,12 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		polled = time.Now()
 	}
+}
+
+// sharedPoll returns the interval of polls that share a request: 50 ms, or longer for hundreds of keys.
+func sharedPoll(watched int) time.Duration {
+	const step, keysPerStep = 50 * time.Millisecond, 250
+	return step * time.Duration(1+watched/keysPerStep)
 }
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
@@ -134,7 +144,7 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 	}
 	pace, queue := max(w.seen/10, time.Since(w.changed)/100), w.last.lock.state.Queue
 	if local.origin.Caller != nil { // the length of its turns is no guide, because it includes waits for the connection
-		pace = min(pace, max(longestShared, 2*shortest))
+		pace = min(pace, max(sharedPoll(watched), 2*shortest))
 	}
 	if i := slices.IndexFunc(queue, func(e model.Entry) bool { return e.Owner.ID == local.id }); i >= 0 {
 		if i > 0 { // the waiters ahead will probably take as long as the last holder

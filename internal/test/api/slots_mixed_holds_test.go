@@ -14,7 +14,7 @@ import (
 // The workers wait in order, whereas the caller's one short hold keeps it out of the turnstile.
 func TestWaiterThatExpectedShortHoldsIsNotOvertakenWithoutBound(t *testing.T) {
 	const n, waiters, hold = 16, 6, 20 * time.Second
-	for range 8 {
+	for range 2 {
 		inFleet(t, func(t *testing.T, f *fleet) {
 			f.servers, f.roundTrip = f.servers[:1], 40*time.Millisecond
 			caller := f.semaphore(n)

@@ -10,7 +10,7 @@ import (
 var intendedChanges = []intendedChange{{
 	since:     "8c4bac55",
 	primitive: slots,
-	where:     func(w workload) bool { return w.newSlots && w.burst > w.size },
+	where:     func(w workload) bool { return w.burst > w.size && (w.newSlots || w.processes >= w.burst) },
 	outcome:   requests,
 	factor:    3.5,
 	reason:    "Callers that know nothing about the holds search for a free slot before they queue, so that none stays empty.",
