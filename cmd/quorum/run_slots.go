@@ -19,7 +19,7 @@ func (r *reporter) explainFailure(err error) error {
 	reason := op.Unwrap()[0] // the errors of the context and the stores follow it
 	return &advisedError{
 		&displayError{op, fmt.Sprintf("cannot lock %q: %v", op.Key, reason)},
-		"increase --wait (without --try), or " + slotHoldersAdvice(op.Key),
+		"allow more time with --wait, or " + slotHoldersAdvice(op.Key),
 	}
 }
 

@@ -52,6 +52,7 @@ type scheduler struct {
 	queue   []*job // in the order of arrival
 	running []*turn
 	average time.Duration // of a turn
+	latest  time.Duration // of the turn that ended last
 	drained chan struct{} // set by close, and closed when no turn is running
 
 	backoff backoff
@@ -352,10 +353,10 @@ func (s *scheduler) execute(t *turn) (err error) {
 // learn adjusts the average and the backoff after a turn. s.mu must be held.
 func (s *scheduler) learn(t *turn, err error) {
 	now := time.Now()
-	if took := now.Sub(t.began); s.average == 0 {
-		s.average = took
+	if s.latest = now.Sub(t.began); s.average == 0 {
+		s.average = s.latest
 	} else {
-		s.average += (took - s.average) / 8
+		s.average += (s.latest - s.average) / 8
 	}
 	s.backoff.note(now, t.kind, err)
 }
