@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20261229150840-10b7ed63815c
+	github.com/quorumlock/quorum v0.0.0-20261229233144-3c24d38528d9
 	golang.org/x/sync v0.22.0
 )
 
