@@ -1,184 +1,136 @@
 package quorum
 
 import (
-	"errors"
+	"cmp"
+	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
-	"time"
 
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/leftovers"
 )
 
-// An outage can leave votes behind that no holder uses: those of an attempt whose responses were lost,
-// and those of a release that failed. The stores reject other attempts until the Locker has removed
-// them. Such a rejection is part of the outage, and does not show that another owner holds the lock.
+// A store keeps the vote of a released lock or an abandoned attempt until the release arrives, and rejects
+// other attempts in the meantime. Such a rejection does not show that anybody holds the lock. This file
+// reports the Locker's releases to internal/engine/leftovers, and handles the attempts that meet them.
 
-// errLeftovers replaces ErrHeld in such a rejection.
+// errLeftovers replaces ErrHeld if the Locker could not remove its own votes in time.
 var errLeftovers error = &specificError{
-	"the stores may still have votes that this client left behind during an outage; try again", ErrNoQuorum,
+	"the stores have not acknowledged this client's release of its earlier votes; try again", ErrNoQuorum,
 }
 
-// blockedByLeftovers reports whether an attempt that was rejected might have had a quorum without
-// the Locker's leftover votes. The caller holds no driver's lock.
-func (b *backend) blockedByLeftovers(rejection *OpError) bool {
-	var contended, own core.Mask
-	for i, v := range rejection.Votes {
-		if v.Outcome == OutcomeContended {
-			contended = contended.With(i)
-		}
+// trackLeftovers reports the progress of the lease's release or rollback. orphaned means that no caller of
+// Release is waiting for it. The caller holds the driver's lock.
+func (l *Lease) trackLeftovers(orphaned bool) {
+	votes := l.machine.Leftovers()
+	repeats := l.pending != nil && l.pending.retry == retryReleased
+	if ordinaryLoser := votes.Lost && votes.Failed == 0 && !repeats; ordinaryLoser && l.leftovers == nil {
+		return // otherwise the contenders for a held lock would keep waiting for each other
 	}
-	var all []leftover
-	for _, lease := range b.locker.leases.All() {
-		if lease.Key() != rejection.Key || lease.backend() != b {
+	l.leftovers = l.backend().leftovers.Update(l.leftovers, votes, orphaned)
+}
+
+// handOverLeftovers lets the backend retry the release of a lease that is done. The caller holds the driver's lock.
+func (l *Lease) handOverLeftovers() {
+	switch registry := l.backend().leftovers; {
+	case l.leftovers == nil:
+	case l.settings.op == "resume": // its data may be resumed again, and a later release would remove that holder's votes
+		l.leftovers = registry.Update(l.leftovers, core.Leftovers{}, true)
+	default:
+		registry.TakeOver(l.leftovers)
+	}
+}
+
+// blockage describes a rejection that the Locker's own votes may have caused.
+type blockage struct {
+	own    core.Mask // the rejecting stores that may have had such a vote; empty if the rejection has another cause
+	usable core.Mask // the stores that may grant a vote once those are removed
+}
+
+// blockedBy returns the blockage of a rejected lease, given the stores that may have had leftover votes.
+// The caller holds the driver's lock.
+func (l *Lease) blockedBy(stores core.Mask) blockage {
+	q := l.machine.Quorum()
+	b := blockage{own: q.Contended() & stores, usable: q.Unrefused() | q.Contended()&stores}
+	if b.own == 0 || !l.backend().set.shape.Rule.Met(b.usable) {
+		return blockage{}
+	}
+	return b
+}
+
+// singleAttemptBlockage returns the blockage of a lease that does not wait. The acknowledgement of a
+// release can overtake the rejection, so the releases that were pending at the start count too.
+func (l *Lease) singleAttemptBlockage() blockage {
+	p, registry := l.pending, l.backend().leftovers
+	mark := p.mark
+	if !p.awaitedReleases {
+		mark = registry.Mark()
+	}
+	return l.blockedBy(p.orphaned | registry.Pending(l.Key(), mark).All)
+}
+
+// excuseWaiter corrects the ErrHeld of a wait that has ended while the Locker's own votes ruled out a quorum.
+func (l *Lease) excuseWaiter(e *OpError, end core.End) {
+	b := l.backend()
+	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
+	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
+	switch blocked := l.blockedBy(stuck); {
+	case blocked.own == 0 || b.set.shape.Rule.Met(blocked.usable&^stuck):
+	case end == core.EndCancelled && blocked.own&failed == 0: // a cancellation is not an outage
+		e.reasons = e.reasons[1:]
+	default:
+		b.blameLeftovers(e, blocked.own)
+	}
+}
+
+// blameLeftovers turns a rejection into an outage of the stores that have not acknowledged a release.
+func (b *backend) blameLeftovers(e *OpError, stores core.Mask) {
+	e.reasons[0], e.Votes = errLeftovers, slices.Clone(e.Votes)
+	for i := range e.Votes {
+		if !stores.Has(i) {
 			continue
 		}
-		if lease.Remaining() > 0 {
-			return false
+		cause := cmp.Or(b.leftovers.Err(i), fanout.ErrPending)
+		e.Votes[i] = Vote{Store: e.Votes[i].Store, Outcome: OutcomeUnknown, Err: fmt.Errorf("release: %w", cause)}
+	}
+}
+
+// awaitReleases waits until a single attempt that has met the Locker's own votes is worth repeating. If it
+// returns false, it has set the error of the call.
+//
+// Only the releases that had begun by the first rejection count, so later calls cannot starve this one.
+// The first retry needs only a quorum without such votes, because a slow minority must not delay it.
+func (a *acquisition) awaitReleases() bool {
+	b, blocked, first := a.backend, a.pending.blocked, !a.pending.awaitedReleases
+	if first {
+		a.pending.mark, a.blockedAt = b.leftovers.Mark(), a.settings.clock.Now()
+	}
+	remaining, limit := blocked.own, b.callLimit(a.settings)
+	if a.settings.leftoverWait > 0 {
+		limit = min(limit, a.settings.leftoverWait)
+	}
+	removed := b.leftovers.Await(a.ctx, leftovers.Wait{
+		Key: a.key, Mark: a.pending.mark, Stores: blocked.usable, Abort: a.locker.leases.Closing,
+		Limit: limit - a.settings.clock.Now().Sub(a.blockedAt),
+		Enough: func(pending core.Mask) bool {
+			remaining = blocked.own & pending
+			return remaining == 0 || (first && b.set.shape.Rule.Met(blocked.usable&^pending))
+		},
+	})
+	if removed {
+		a.pending.blocked.own = remaining
+		return true
+	}
+	a.err = withReasons(a.err, func(e *OpError) {
+		e.Took = a.settings.clock.Now().Sub(a.begin)
+		switch {
+		case a.ctx.Err() != nil:
+			e.reasons = []error{a.ctx.Err()}
+		case a.locker.isClosed():
+			e.reasons = []error{ErrClosed}
+		default:
+			b.blameLeftovers(e, remaining)
 		}
-		all = append(all, leftover{backend: b, label: lease.settings.label, stores: lease.leftovers()})
-	}
-	for _, left := range append(all, b.locker.unreleased.of(rejection.Key, b.locker.defaults.clock.Now())...) {
-		label := b.locker.label(left.label)
-		for i, v := range rejection.Votes {
-			if left.backend == b && left.stores.Has(i) && !namesOtherHolder(v, label) {
-				own = own.With(i)
-			}
-		}
-	}
-	others := contended &^ own
-	return contended&own != 0 && b.set.shape.Rule.Met(core.Full(len(rejection.Votes))&^others)
-}
-
-// namesOtherHolder reports whether a store has rejected a request because of a holder with another label.
-func namesOtherHolder(v Vote, label string) bool {
-	var refused *RefusedError
-	return errors.As(v.Err, &refused) && refused.Label != "" && refused.Label != label
-}
-
-// leftovers returns the stores that may still have a vote after the lease's acquisition or release has failed.
-func (l *Lease) leftovers() core.Mask {
-	l.d.Lock()
-	defer l.d.Unlock()
-	return l.leftoverStores()
-}
-
-// leftoverStores is leftovers for a caller that holds the driver's lock.
-func (l *Lease) leftoverStores() core.Mask {
-	releaseFailed := l.release != nil && l.release.completed() && errors.Is(l.release.err, ErrNoQuorum)
-	if l.machine.Stage() != core.StageFailed && !releaseFailed {
-		return 0
-	}
-	if l.abandoned != 0 {
-		return core.Mask(l.releasing.Load()) & l.abandoned
-	}
-	return core.Mask(l.releasing.Load()) // a later acknowledgement may have overtaken the rejection
-}
-
-// unacknowledged returns the stores that have yet to acknowledge the lease's release or rollback.
-// The caller holds the driver's lock.
-func (l *Lease) unacknowledged() core.Mask {
-	return core.Full(len(l.backend().set.members)) &^ l.machine.Quorum().ReleaseState().Responded
-}
-
-// rememberLeftovers records the votes that the lease has given up on, or forgets them if a repeated
-// release has succeeded. The caller holds the driver's lock.
-func (l *Lease) rememberLeftovers() {
-	if stores := l.leftoverStores() & l.abandoned; stores != 0 {
-		now := l.d.Now()
-		until := now.Add(2 * l.settings.ttl) // Consul can take twice the TTL
-		l.locker.unreleased.add(l.Key(), leftover{l.backend(), l.settings.label, stores, until}, now)
-	} else if l.release != nil && l.release.again {
-		l.locker.unreleased.forget(l.Key())
-	}
-}
-
-// leftover describes the votes on a key that the Locker has stopped trying to remove. It does not refer
-// to their leases, which would retain the callers' contexts.
-type leftover struct {
-	backend *backend
-	label   string
-	stores  core.Mask
-	until   clock.Instant // when they have expired
-}
-
-// unreleasedVotes remembers leftovers until they expire. Its size is proportional to the number of keys
-// and labels that an outage has affected within two TTLs. Its zero value is ready for use, also under
-// the lock of a driver.
-type unreleasedVotes struct {
-	inUse atomic.Bool // byKey is not empty; it keeps healthy acquisitions from taking mu
-
-	mu      sync.Mutex
-	byKey   map[string][]leftover
-	sweepAt clock.Instant
-}
-
-// sweepInterval is the minimum time between two searches for expired leftovers.
-const sweepInterval = 5 * time.Second
-
-func (u *unreleasedVotes) add(key string, added leftover, now clock.Instant) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.sweep(now)
-	if u.byKey == nil {
-		u.byKey, u.sweepAt = map[string][]leftover{}, now.Add(sweepInterval)
-		u.inUse.Store(true)
-	}
-	all := u.byKey[key]
-	for i, e := range all {
-		if e.backend == added.backend && e.label == added.label && e.stores == added.stores {
-			all[i].until = max(e.until, added.until)
-			return
-		}
-	}
-	u.byKey[key] = append(all, added)
-}
-
-// of returns the leftovers of key that may not have expired.
-func (u *unreleasedVotes) of(key string, now clock.Instant) []leftover {
-	if !u.inUse.Load() {
-		return nil
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.sweep(now)
-	return withoutExpired(slices.Clone(u.byKey[key]), now)
-}
-
-// forget is called when the leftovers of key are known not to block it anymore.
-func (u *unreleasedVotes) forget(key string) {
-	if !u.inUse.Load() {
-		return
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	delete(u.byKey, key)
-	u.freeIfEmpty()
-}
-
-func (u *unreleasedVotes) sweep(now clock.Instant) {
-	if now < u.sweepAt {
-		return
-	}
-	u.sweepAt = now.Add(sweepInterval)
-	for key, all := range u.byKey {
-		if live := withoutExpired(all, now); len(live) > 0 {
-			u.byKey[key] = live
-		} else {
-			delete(u.byKey, key)
-		}
-	}
-	u.freeIfEmpty()
-}
-
-func (u *unreleasedVotes) freeIfEmpty() {
-	if len(u.byKey) == 0 {
-		u.byKey = nil
-		u.inUse.Store(false)
-	}
-}
-
-func withoutExpired(all []leftover, now clock.Instant) []leftover {
-	return slices.DeleteFunc(all, func(e leftover) bool { return now >= e.until })
+	})
+	return false
 }

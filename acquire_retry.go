@@ -17,9 +17,9 @@ const (
 	// retryRecovered follows an attempt that may not wait, if quarantines that may have elapsed kept
 	// too many stores from voting. Otherwise a nightly job would run into them every night.
 	retryRecovered
-	// retryAllStores follows an attempt that may not wait, if this process has just released the lock
-	// or abandoned an attempt, and slow stores still report it as held.
-	retryAllStores
+	// retryReleased follows an attempt that may not wait, if the Locker has released the lock or abandoned
+	// an attempt, and stores that had not acknowledged that reported it as held; see awaitReleases.
+	retryReleased
 	// retryMoved follows an attempt that a membership change may have interrupted; see onCurrentSet.
 	retryMoved
 )
@@ -33,6 +33,8 @@ type acquisition struct {
 	key    string
 	begin  clock.Instant
 	wait   time.Duration // the limit of the whole call
+
+	blockedAt clock.Instant // of the first retryReleased
 
 	ctx     context.Context // the caller's
 	waitCtx context.Context // also ends with wait. It bounds the time between leases, which observe the limit themselves.
@@ -63,7 +65,7 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 		again = a.prepareRetry()
 	}
 	err := a.finalError()
-	if a.interruption != nil || a.pending.rejection != nil { // otherwise the lease has reported its own failure
+	if a.pending.failed != nil { // otherwise the lease has reported its own failure
 		a.pending.failed.reportFailure(err)
 	}
 	return a.lease, err
@@ -73,16 +75,14 @@ func (l *Locker) acquire(ctx context.Context, key string, s *settings) (*Lease, 
 // interrupted the lease.
 func (a *acquisition) runOn(b *backend) (interruption error) {
 	if p := a.pending; p.retry != retryNone {
-		a.settings = a.settings.forRetry(p.retry, a.wait, a.settings.clock.Now().Sub(a.begin))
-		a.pending = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry == retryMoved, place: p.place}
+		a.settings = a.settings.forRetry(p, a.wait, a.settings.clock.Now().Sub(a.begin))
+		a.pending = &pendingAcquire{mayRepeat: p.mayRepeat && p.retry != retryRecovered, place: p.place}
+		a.pending.mark, a.pending.awaitedReleases = p.mark, p.retry == retryReleased && b == a.backend
 	}
 	a.backend = b
 	a.settings = a.settings.limitTTL(b.ttlLimit())
 	previous := a.err
 	a.lease, a.err = b.acquireOnce(a.ctx, a.key, a.settings, a.pending)
-	if p := a.pending; p.rejection != nil && b.blockedByLeftovers(p.rejection) {
-		a.err = withReasons(p.rejection, func(e *OpError) { e.reasons = append([]error{errLeftovers}, e.reasons[1:]...) })
-	}
 	if a.pending.undecided && errors.Is(previous, ErrHeld) { // the previous lease has the latest result
 		a.err = withEndCause(previous, context.DeadlineExceeded)
 	}
@@ -95,8 +95,8 @@ func (a *acquisition) prepareRetry() bool {
 	case a.pending.retry == retryRecovered:
 		a.backend.quarantine.EndNow(a.ctx)
 		return true
-	case a.pending.retry == retryAllStores:
-		return true
+	case a.pending.retry == retryReleased:
+		return a.awaitReleases()
 	case a.interruption == nil:
 		return false
 	}
@@ -145,13 +145,13 @@ func (a *acquisition) finalError() error {
 }
 
 // forRetry returns the settings for the next lease of an acquisition. wait is its original limit.
-func (s *settings) forRetry(reason retry, wait, elapsed time.Duration) *settings {
+func (s *settings) forRetry(previous *pendingAcquire, wait, elapsed time.Duration) *settings {
 	next := *s
 	next.leaseConfig = nil
 	if wait > 0 {
 		next.wait = max(wait-elapsed, 0)
 	}
-	if reason == retryAllStores {
+	if previous.blocked.own != 0 { // a leftover vote must not arbitrate
 		next.order = AllAtOnce
 	}
 	return &next

@@ -38,6 +38,9 @@ func (l *Lease) applyNotices(now clock.Instant, notices []core.Notice) func() {
 		l.mode = Mode(l.machine.Mode())
 	}
 	done := successor == nil && l.machine.Done()
+	if successor == nil && l.machine.Stage() > core.StageHeld {
+		l.trackLeftovers(l.release == nil || l.release.completed())
+	}
 	if !applied && !done && l.deferred == nil {
 		return nil
 	}
@@ -47,7 +50,7 @@ func (l *Lease) applyNotices(now clock.Instant, notices []core.Notice) func() {
 	}
 	if done {
 		l.emitLeftovers()
-		l.rememberLeftovers()
+		l.handOverLeftovers()
 	}
 	return l.effects(done, successor)
 }
@@ -174,7 +177,6 @@ func (l *Lease) completeRequest(n core.Notice, failed func() error) {
 // that it had lost the lock.
 func (l *Lease) released(now clock.Instant, ok bool) {
 	acknowledged := l.machine.Quorum().ReleaseState().Responded
-	l.releasing.And(^uint32(acknowledged))
 	err := l.causeIfLost()
 	if err == nil && l.machine.Quorum().LostBeforeRelease() {
 		err = l.lostError(LostTakenOver)
@@ -206,6 +208,7 @@ func (l *Lease) completeRelease(err error) {
 	l.leaveReleaseLimit()
 	if !l.release.completed() {
 		l.release.err = err
+		l.trackLeftovers(true) // first, because the caller's next attempt may follow at once
 		close(l.release.done)
 	}
 }

@@ -77,13 +77,6 @@ func (t *Tracker[T]) IsExempt(item T) bool {
 	return t.exempt[t.index(item)]
 }
 
-// Any reports whether match returns true for an item. match must not call the Tracker.
-func (t *Tracker[T]) Any(match func(T) bool) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.items, match)
-}
-
 // All returns the registered items.
 func (t *Tracker[T]) All() []T {
 	t.mu.Lock()

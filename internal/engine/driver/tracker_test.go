@@ -27,7 +27,7 @@ func TestTrackerDrainsOnlyAfterClose(t *testing.T) {
 	if left := tr.Close(); !slices.Equal(left, []*int32{b}) || tr.Add(a) || !tr.Add(b) {
 		t.Errorf("Close() returned %d items, or Add misjudged an item afterwards", len(left))
 	}
-	if tr.Replace(b, c); drained() || !tr.Any(func(item *int32) bool { return item == c }) {
+	if tr.Replace(b, c); drained() || !slices.Contains(tr.All(), c) {
 		t.Error("the successor is not tracked")
 	}
 	if tr.Remove(c); !drained() {

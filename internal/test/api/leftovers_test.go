@@ -65,6 +65,9 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 				earlier := len(failures)
 
 				setAll(noRelease)
+				if row.otherHolder {
+					setAll() // only an acknowledged release shows whose vote it is
+				}
 				if _, err = locks.Acquire(t.Context(), "k", quorum.Wait(row.wait)); !errors.Is(err, row.want) || errors.Is(err, row.not) {
 					t.Errorf("error after the outage = %v, want only %v", err, row.want)
 				}
@@ -90,7 +93,7 @@ func leaveVotes(ctx context.Context, t *testing.T, locks *quorum.Locker, down []
 		link.Set(storetest.Always(storetest.Fail(nil)))
 	}
 	_ = lease.Release(ctx)      // it fails if most stores are down
-	time.Sleep(8 * time.Second) // the Locker gives up
+	time.Sleep(8 * time.Second) // longer than ReleaseLimit
 	for _, link := range down {
 		link.Set()
 	}
@@ -115,7 +118,6 @@ func TestLeftoverVotesDoNotRetainTheCallersContext(t *testing.T) {
 	}
 }
 
-// The Lockers of one process have the same label, so the label cannot tell the holder from a leftover vote.
 func TestContentionAfterAnOutageIsNotAnOutage(t *testing.T) {
 	for name, down := range map[string]int{"one store": 1, "every store": 3} {
 		t.Run(name, func(t *testing.T) {

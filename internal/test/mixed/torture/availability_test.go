@@ -90,8 +90,6 @@ func (c *availabilityCheck) checkAttempts(key string, all []attempt) {
 func (c *availabilityCheck) checkOutcome(a attempt, all []attempt, impaired spans) (check, why string) {
 	worker, class := c.worker(a.Client), parseClass(a.Class)
 	operation := fromTo(max(a.Requested, a.Held.Until), a.Ended) // the acquisition or the release
-	// A vote whose release a fault has prevented remains until it expires.
-	stale := impaired.touches(fromTo(a.Requested.Add(-c.settings.voteLifetime()), a.Ended))
 	switch {
 	case a.Ended == 0:
 		return "class", "the attempt never returned"
@@ -101,11 +99,11 @@ func (c *availabilityCheck) checkOutcome(a attempt, all []attempt, impaired span
 		return c.checkLoss(worker, operation)
 	case class.is("held") && class.is("no quorum"):
 	case class.is("held"):
+		// A vote whose release a fault has prevented remains until it expires.
+		stale := impaired.touches(fromTo(a.Requested.Add(-c.settings.voteLifetime()), a.Ended))
 		if !stale && !c.contended(a, all) {
 			return "class", "ErrHeld without a contender"
 		}
-	case class.is("no quorum") && a.OwnVotes && stale: // the client's leftover votes are part of its outage
-		return "", ""
 	case class.is("no quorum") && a.Definite >= c.settings.votesNeeded():
 		return "class", "ErrNoQuorum although a quorum responded"
 	}

@@ -49,7 +49,6 @@ type Attempt struct {
 	Class     string        `json:",omitempty"` // the sentinel errors of package quorum that its final error matches
 	Text      string        `json:",omitempty"` // of that error
 	Definite  int           `json:",omitempty"` // the number of definite responses, according to that error
-	OwnVotes  bool          `json:",omitempty"` // a store rejected it because of a vote of the same process
 }
 
 // Call is one call of Once, Do or Close.

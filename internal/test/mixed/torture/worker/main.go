@@ -188,7 +188,7 @@ func (w *worker) cycle(ctx context.Context, r role) {
 		a.Ended = clock.Machine().Now()
 		a.Class = classOf(err)
 		if err != nil {
-			a.Text, a.Definite, a.OwnVotes = err.Error(), definiteVotes(err), metOwnVote(err)
+			a.Text, a.Definite = err.Error(), definiteVotes(err)
 		}
 		w.print(report.Report{Attempt: &a})
 	}
@@ -326,15 +326,4 @@ func pause(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
-}
-
-// metOwnVote reports whether a store rejected a request because of a vote of this process.
-func metOwnVote(err error) bool {
-	var op *quorum.OpError
-	return errors.As(err, &op) && slices.ContainsFunc(op.Votes, func(v quorum.Vote) bool {
-		var refused *quorum.RefusedError
-		contended := errors.As(v.Err, &refused) && refused.Outcome == quorum.OutcomeContended
-		// Without a label, the store has named a queue entry, which may be left over too.
-		return contended && (refused.Label == "" || strings.Contains(refused.Label, fmt.Sprintf(" pid %d ", os.Getpid())))
-	})
 }

@@ -1,0 +1,53 @@
+package core
+
+import "time"
+
+// Leftovers describes the votes of an ended lease whose release or rollback has not been acknowledged.
+// It does not refer to the lease, so the release can be repeated after the lease is done.
+type Leftovers struct {
+	Key    string
+	TTL    time.Duration // the longest that a store may have granted
+	Stores Mask          // the stores that may still have a vote
+	Failed Mask          // those of them in which the release has failed or timed out
+	Lost   bool          // the votes belong to an attempt that has lost to another owner
+
+	entomb bool
+	mode   Mode
+	owner  Owner
+	cfg    *Config
+}
+
+// Leftovers returns the zero value unless the lease has begun its final release or rollback. It can
+// then never hold the lock again, so the release is safe at any later time (I8).
+func (l *Lease) Leftovers() Leftovers {
+	q := &l.q
+	rollsBack := q.phase == PhaseFailed && (l.stage == StageRollingBack || l.stage == StageFailed)
+	if !rollsBack && q.phase != PhaseReleasing {
+		return Leftovers{}
+	}
+	left := Leftovers{Key: q.identity.Key, TTL: max(q.ttl, q.round.ttl), mode: q.mode, owner: Owner{q.identity.ID, q.attempt}, cfg: q.cfg}
+	left.Lost = rollsBack && l.end == EndDecided && l.lastFailure == FailureHeld
+	for i := range q.members {
+		m := &q.members[i]
+		rejected := rollsBack && m.outcome == Contended && m.vote != pending && !q.cfg.Composite
+		if rejected || m.releaseResponded || !m.mayHold() {
+			continue
+		}
+		left.Stores = left.Stores.With(i)
+		if m.releaseFailed {
+			left.Failed = left.Failed.With(i)
+		}
+		acquiring := m.busy && m.call.verb == Acquire
+		left.entomb = left.entomb || acquiring || m.mayArriveLate || q.cfg.Doubles.Has(i)
+	}
+	return left
+}
+
+// Request returns the release that removes the votes.
+func (l *Leftovers) Request() Request {
+	r := l.cfg.Request
+	r.Verb, r.Kind, r.Wait = Release, New, WaitNone
+	r.Key, r.Owner, r.Mode, r.TTL = l.Key, l.owner, l.mode, l.TTL
+	r.Limit, r.Entomb = l.cfg.CallLimit, l.entomb
+	return r
+}
