@@ -1,0 +1,235 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// linkedProcess is a Locker whose stores are 2 ms away.
+type linkedProcess struct {
+	*quorum.Locker
+	links []*storetest.Spoiled
+}
+
+func newLinkedProcess(t *testing.T, servers []quorum.Store, options ...quorum.Option) *linkedProcess {
+	p := &linkedProcess{}
+	p.Locker, p.links = storetest.NewProcess(t, servers, append(options, quorum.Observe(func(quorum.Event) {}))...)
+	p.set()
+	return p
+}
+
+// remoteServers returns servers whose leases can be marshaled.
+func remoteServers(n int) []quorum.Store {
+	servers := storetest.Servers(n)
+	for i, s := range servers {
+		remote := storetest.Spoil(s)
+		remote.Pretend(func(l *quorum.Limits) { l.Reach = quorum.ReachCluster })
+		servers[i] = remote
+	}
+	return servers
+}
+
+func shortRoundTrip() storetest.Rule {
+	return storetest.Always(storetest.Latency(time.Millisecond), storetest.LateReply(time.Millisecond))
+}
+
+// set replaces the faults of every link.
+func (p *linkedProcess) set(rules ...storetest.Rule) {
+	for _, link := range p.links {
+		link.Set(append(rules, shortRoundTrip())...)
+	}
+}
+
+func (p *linkedProcess) refuse() {
+	p.set(storetest.Always(storetest.Fail(quorum.Undelivered(errDown))))
+}
+func (p *linkedProcess) hang() { p.set(storetest.Always(storetest.Hang())) }
+
+// releaseInOutage calls release during an outage of the given length.
+func (p *linkedProcess) releaseInOutage(t *testing.T, release func(context.Context) error, begin func(*linkedProcess), length time.Duration) {
+	t.Helper()
+	time.Sleep(time.Second) // until every store has a vote
+	begin(p)
+	end := time.After(length)
+	if err := release(t.Context()); !errors.Is(err, quorum.ErrNoQuorum) {
+		t.Fatalf("Release = %v, want ErrNoQuorum", err)
+	}
+	<-end
+	p.set()
+}
+
+// abandonCall gives up on an attempt that is granted, and whose response takes 400 ms.
+func (p *linkedProcess) abandonCall(t *testing.T) {
+	t.Helper()
+	p.set(storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.LateReply(400*time.Millisecond)))
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := p.TryAcquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("the abandoned call returned %v", err)
+	}
+	p.set()
+}
+
+func TestLockIsFreeSoonAfterAnOutageDuringItsRelease(t *testing.T) {
+	for name, fault := range map[string]func(*linkedProcess){"refused": (*linkedProcess).refuse, "hung": (*linkedProcess).hang} {
+		for _, outage := range []time.Duration{2500 * time.Millisecond, 6 * time.Second, 40 * time.Second} {
+			for _, sameClient := range []bool{true, false} {
+				t.Run(fmt.Sprintf("%s/%v/same client=%v", name, outage, sameClient), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						servers := storetest.Servers(3)
+						p := newLinkedProcess(t, servers, quorum.TTL(time.Minute))
+						p.releaseInOutage(t, must(t, p.Locker, "k").Release, fault, outage)
+						if !sameClient {
+							p = newLinkedProcess(t, servers)
+							time.Sleep(2100 * time.Millisecond)
+						}
+						if _, err := p.TryAcquire(t.Context(), "k"); err != nil {
+							t.Error(err)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestVoteInOneStoreIsRemovedBecauseAnotherMayBeDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, down := storetest.Servers(3), storetest.Always(storetest.Fail(quorum.Undelivered(errDown)))
+		p, other := newLinkedProcess(t, servers, quorum.TTL(time.Minute)), newLinkedProcess(t, servers)
+		p.links[0].Set(down)
+		other.links[0].Set(down)
+		leaveVotes(t.Context(), t, p.Locker, p.links[1:2])
+		if _, err := other.Acquire(t.Context(), "k", quorum.Wait(3*time.Second)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestCallThatMeetsItsOwnRollback(t *testing.T) {
+	const brief = 20 * time.Millisecond
+	for name, c := range map[string]struct {
+		wait, timeout time.Duration
+		want          error
+	}{
+		"single attempt waits for it": {0, time.Minute, nil},
+		"single attempt is canceled":  {0, brief, context.DeadlineExceeded},
+		"waiter is canceled":          {time.Minute, brief, context.DeadlineExceeded},
+		"wait ends first":             {brief, time.Minute, quorum.ErrNoQuorum},
+	} {
+		for _, stores := range []int{1, 3} {
+			t.Run(fmt.Sprintf("%s/%d stores", name, stores), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					p := newLinkedProcess(t, storetest.Servers(stores))
+					p.abandonCall(t)
+					ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+					defer cancel()
+					_, err := p.Acquire(ctx, "k", quorum.Wait(c.wait))
+					falseOutage := errors.Is(err, quorum.ErrNoQuorum) && c.want != quorum.ErrNoQuorum
+					if !errors.Is(err, c.want) || errors.Is(err, quorum.ErrHeld) || falseOutage {
+						t.Errorf("error = %v, want only %v", err, c.want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestRollbackThatOvertakesTheRejectionIsNotAnotherOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newLinkedProcess(t, storetest.Servers(1))
+		p.abandonCall(t)
+		p.set(storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.LateReply(500*time.Millisecond)))
+		if _, err := p.TryAcquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestCancellationsAmongSingleAttemptsAreNotAnOutage(t *testing.T) {
+	const roundTrip = 80 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		p := newLinkedProcess(t, storetest.Servers(1))
+		p.set(storetest.Always(storetest.Do(func() { time.Sleep(roundTrip/4 + rand.N(roundTrip/2)) }), storetest.LateReply(roundTrip/2)))
+		work := func(context.Context, *quorum.Lease) error { time.Sleep(roundTrip); return nil }
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				for call := range 300 {
+					time.Sleep(rand.N(8 * roundTrip))
+					ctx, cancel := context.WithCancel(t.Context())
+					if call%5 == 0 {
+						time.AfterFunc(rand.N(roundTrip), cancel)
+					}
+					if err := p.Do(ctx, "k", work, quorum.Wait(0)); errors.Is(err, quorum.ErrNoQuorum) {
+						t.Error(err)
+					}
+					cancel()
+				}
+			})
+		}
+		callers.Wait()
+	})
+}
+
+func TestStuckReleaseOfASlotDoesNotHideTheFreeOnes(t *testing.T) {
+	for range 10 { // the slots are tried in random order
+		synctest.Test(t, func(t *testing.T) {
+			p := newLinkedProcess(t, storetest.Servers(3))
+			slots, _ := p.Slots("k", 4) // the arguments are valid
+			first, err := slots.Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.releaseInOutage(t, first.Release, (*linkedProcess).refuse, 6*time.Second)
+			p.set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Hang()))
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			defer cancel()
+			for range 3 {
+				if _, err := slots.TryAcquire(ctx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := slots.TryAcquire(t.Context()); !errors.Is(err, quorum.ErrNoQuorum) {
+				t.Errorf("while the last slot cannot be released, the error is %v, want ErrNoQuorum", err)
+			}
+			p.set()
+			time.Sleep(time.Second) // the hung requests time out
+			if _, err := slots.TryAcquire(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestAbandonedReleaseDoesNotEndALeaseThatWasResumedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := remoteServers(3)
+		p, other := newLinkedProcess(t, servers), newLinkedProcess(t, servers)
+		data, err := must(t, other.Locker, "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		first, err := p.Resume(t.Context(), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.releaseInOutage(t, first.Release, (*linkedProcess).refuse, 6*time.Second)
+		if _, err := other.Resume(t.Context(), data); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		if _, err := p.TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("error = %v, want ErrHeld", err)
+		}
+	})
+}
