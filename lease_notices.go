@@ -374,7 +374,7 @@ var (
 )
 
 // errExpiresWithTTL describes the consequence of a failed release.
-var errExpiresWithTTL = errors.New("so the lock remains held until its TTL expires")
+var errExpiresWithTTL = errors.New("so the lock may stay held until its TTL expires")
 
 // unreleasedLoss combines the loss of a lease and its failed release in a single-line error.
 type unreleasedLoss struct {

@@ -23,7 +23,7 @@ const maxDoublings = 10
 func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
 	limit := q.cfg.CallLimit
 	if !q.retrying() {
-		return limit
+		return q.firstExtendLimit(now)
 	}
 	half := (q.until.Sub(now) - q.roundMargin) / 2
 	if q.roundMargin > 0 && half < limit {
@@ -31,6 +31,15 @@ func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
 	}
 	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), half)
 	return max(limit, min(limit<<q.failedRounds, longest))
+}
+
+// firstExtendLimit shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.
+func (q *Quorum) firstExtendLimit(now clock.Instant) time.Duration {
+	available := q.until.Sub(now) - q.cfg.RenewalReserve
+	if q.cfg.RenewalReserve == 0 || available <= 0 {
+		return q.cfg.CallLimit
+	}
+	return min(q.cfg.CallLimit, available)
 }
 
 // retrying reports whether a round that follows a failed one is undecided.

@@ -14,6 +14,11 @@ func (l *Lease) adoptMargin() {
 	l.margin = min(l.cfg.Margin, l.q.TTL()/2)
 }
 
+// withinMargin reports whether no more than the margin is left of the validity.
+func (l *Lease) withinMargin(now clock.Instant) bool {
+	return l.q.Until().Sub(now) <= min(l.cfg.Margin, l.q.TTL()/2)
+}
+
 // currentMargin is zero for a provisional lease, under which no work is done.
 func (l *Lease) currentMargin() time.Duration {
 	if l.provisional {
@@ -41,5 +46,9 @@ func (l *Lease) beforeMargin(now clock.Instant, pause time.Duration) time.Durati
 	if l.currentMargin() == 0 {
 		return pause
 	}
-	return min(pause, max(l.ExpiresAt().Sub(now)/4, l.cfg.BackoffMin))
+	longest := l.ExpiresAt().Sub(now) / 4
+	if l.failedRounds > 1 { // the first repetition must fit with any backoff
+		longest = max(longest, l.cfg.BackoffMin)
+	}
+	return min(pause, longest)
 }

@@ -6,6 +6,18 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// ExpectProvisional announces BeginProvisional before the first attempt, to which the margin then does not apply.
+func (l *Lease) ExpectProvisional() { l.provisional = true }
+
+// CheckMargin ends a provisional lease that EndProvisional would end at once.
+func (l *Lease) CheckMargin(now clock.Instant) {
+	if l.stage == StageHeld && l.q.Until().Sub(now) <= l.margin {
+		l.provisional = false
+	}
+	l.expire(now)
+	l.settle(now)
+}
+
 // BeginProvisional is for a lease that has just been acquired, but whose holder is still waiting for
 // something else. It lifts MaxHold and MinHold, and renews the lease even if renewal is disabled.
 func (l *Lease) BeginProvisional() {

@@ -29,6 +29,8 @@ func (l *Lease) Resume(now clock.Instant, attempt uint32, token int64) {
 func (l *Lease) settleResume(now clock.Instant) {
 	active, won := l.q.RoundState()
 	switch {
+	case won && l.withinMargin(now):
+		l.notResumed(EndDecided, FailureNoQuorum) // the stores were too slow, and the caller may try again
 	case won:
 		l.inRound = active
 		l.wonReported = true // this round starts the hold, so it is not reported as a renewal

@@ -110,7 +110,7 @@ func TestMarginOfALease(t *testing.T) {
 		"Elect":                        {elect: true, call: options{ttl(30 * s)}, want: 24 * s},
 		"Elect with the Locker's":      {elect: true, locker: options{margin(s)}, want: 14 * s},
 		"Elect with a short TTL":       {elect: true, locker: options{margin(5 * s)}, call: options{ttl(3 * s)}, want: 2 * s},
-		"Elect with a large allowance": {elect: true, locker: options{quorum.Drift(0, 8*s)}, want: 6 * s},
+		"Elect with a large allowance": {elect: true, locker: options{quorum.Drift(0, 8*s)}, want: 6500 * time.Millisecond},
 		"over half of the TTL":         {call: options{margin(8 * s)}},
 		"no time for a renewal":        {call: options{margin(7 * s), quorum.RenewEvery(7500 * time.Millisecond)}},
 		"without a unit":               {call: options{margin(3)}},
