@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -104,4 +105,39 @@ func TestRunsRepeatExactly(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Go starts the timers of a select in the order of their channels' addresses, which must not decide a tie.
+func TestRunsRepeatExactlyAtOtherAddresses(t *testing.T) {
+	needReplay(t)
+	want := breakTimerTies(t)
+	for range 10 {
+		runtime.GC() // later channels reuse the freed memory
+		if got := breakTimerTies(t); got != want {
+			t.Fatalf("the winners among simultaneous timers are\n%s\nbut in the first run they were\n%s", got, want)
+		}
+	}
+}
+
+// breakTimerTies returns a letter for the winner of each of many pairs of timers. The two timers of a
+// pair are allocated far apart, so that either can have the lower address.
+func breakTimerTies(t *testing.T) string {
+	var winners []byte
+	synctest.Test(t, func(*testing.T) {
+		defer control(1, 0)()
+		const pairs = 200
+		var timers [2 * pairs]<-chan time.Time
+		for i := range timers {
+			timers[i] = time.After(time.Duration(1+i%pairs) * time.Second)
+		}
+		for i := range pairs {
+			select {
+			case <-timers[i]:
+				winners = append(winners, 'a')
+			case <-timers[pairs+i]:
+				winners = append(winners, 'b')
+			}
+		}
+	})
+	return string(winners)
 }
