@@ -116,6 +116,7 @@ func (k *call) readTicks() {
 			}
 		}
 	})
+	slices.Sort(recorded) // the map is older than the bubble, so its order does not repeat
 	got, err := k.client.locker.Ticks(k.ctx, jobKey)
 	op.judge(err)
 	s.history.locked(func() {
