@@ -51,6 +51,7 @@ type Tracker struct {
 type request struct {
 	conn           net.Conn
 	sent, deadline time.Time
+	pooled         bool // conn is an HTTP/1 connection that was idle and is not known to be stale
 }
 
 // Trace returns the context for one request. If the deadline of ctx passes before the response
@@ -89,7 +90,7 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 func (c *Tracker) assign(ctx context.Context, r *request, info httptrace.GotConnInfo) (stale bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.conn, r.sent = info.Conn, time.Now()
+	r.conn, r.sent, r.pooled = info.Conn, time.Now(), false
 	c.expire(r.sent) // a retry may get here before the end of an earlier context has been handled
 	if c.pending == nil {
 		c.pending = map[*request]bool{}
@@ -102,9 +103,10 @@ func (c *Tracker) assign(ctx context.Context, r *request, info httptrace.GotConn
 	case isHTTP2(r.conn):
 		c.shared = sharedConn{conn: r.conn}
 	case info.WasIdle:
-		return info.IdleTime > MaxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)
+		stale = info.IdleTime > MaxIdle || r.sent.Add(-info.IdleTime).Before(c.staleBefore)
+		r.pooled = !stale
 	}
-	return false
+	return stale
 }
 
 // expire handles the requests that have timed out. c.mu must be held.
@@ -143,6 +145,25 @@ func (c *Tracker) Reconnect() {
 		c.failShared(c.staleBefore)
 	}
 }
+
+// Failed replaces the idle HTTP/1 connections if a request with a deadline has found one of them dead,
+// because they probably broke together. Call it when a request fails without a response, before its
+// context ends.
+//
+// The failure of a new connection changes nothing: at the server's connection limit, or with an expired
+// certificate, only the open ones still work. net/http itself replaces a broken HTTP/2 connection.
+func (c *Tracker) Failed() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for r := range c.pending {
+		if r.pooled && isClosed(r.conn) {
+			r.pooled, c.staleBefore = false, time.Now()
+		}
+	}
+}
+
+// isClosed has no effect on an open HTTP/1 connection, because net/http sets no deadline on it.
+func isClosed(conn net.Conn) bool { return conn.SetWriteDeadline(time.Time{}) != nil }
 
 // retire closes an idle HTTP/1 connection that a request is about to use. If net/http noticed that only
 // while writing a large body, it would not retry. retire therefore makes the transport's pending read fail,

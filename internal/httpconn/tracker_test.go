@@ -111,3 +111,46 @@ func TestReconnectReplacesUntracedConnections(t *testing.T) {
 		t.Errorf("only %d of 50 connections were replaced", replaced)
 	}
 }
+
+func TestIdleConnectionsAreReplacedOnlyIfOneOfThemFailed(t *testing.T) {
+	for name, c := range map[string]struct{ http2, idle, replaced bool }{
+		"idle HTTP/1 connection": {idle: true, replaced: true},
+		"new HTTP/1 connection":  {},
+		"HTTP/2 stream":          {http2: true, idle: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/reset" {
+					panic(http.ErrAbortHandler)
+				}
+				w.Header().Set("Peer", r.RemoteAddr)
+			}))
+			server.EnableHTTP2 = c.http2
+			server.StartTLS()
+			defer server.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			tracker := httpconn.Tracker{Drain: drainer(server.Client(), server.URL)}
+			peer := func(path string) string {
+				r, _ := http.NewRequestWithContext(tracker.Trace(ctx), http.MethodPut, server.URL+path, nil)
+				response, err := server.Client().Do(r)
+				if err != nil {
+					return ""
+				}
+				defer response.Body.Close()
+				return response.Header.Get("Peer")
+			}
+			if c.idle {
+				peer("/")
+			}
+			peer("/reset")
+			before := peer("/")
+			<-time.After(200 * time.Millisecond) // net/http reports idle times that are slightly too short
+			tracker.Failed()
+			if after := peer("/"); before == "" || (after != before) != c.replaced {
+				t.Errorf("the next request came from %q, and the previous one from %q", after, before)
+			}
+		})
+	}
+}

@@ -31,7 +31,8 @@ type Proxy struct {
 	resume chan struct{}     // closed by Resume
 	cold   time.Duration     // see DelayFirstResponse
 	delay  time.Duration     // see Delay
-	conns  map[net.Conn]bool // true after Forget
+	conns  map[net.Conn]bool // true after DropExisting
+	resets bool              // see ResetExisting
 
 	traffic Traffic
 	open    int // connections of clients
@@ -95,6 +96,14 @@ func (p *Proxy) DropExisting() {
 	for c := range p.conns {
 		p.conns[c] = true
 	}
+}
+
+// ResetExisting is like [Proxy.DropExisting], but resets a dropped connection when its client next sends data.
+func (p *Proxy) ResetExisting() {
+	p.mu.Lock()
+	p.resets = true
+	p.mu.Unlock()
+	p.DropExisting()
 }
 
 // DelayFirstResponse delays the first response on each new connection by d.
@@ -245,9 +254,13 @@ func (p *Proxy) pass(to, from net.Conn, direction int, cold time.Duration) {
 // to be dropped.
 func (p *Proxy) mayPass(from net.Conn, direction int, cold time.Duration) bool {
 	p.mu.Lock()
-	dropped, delay := p.conns[from], p.delay
+	dropped, resets, delay := p.conns[from], p.resets, p.delay
 	p.mu.Unlock()
 	if dropped {
+		if client, ok := from.(*meteredConn); ok && resets {
+			_ = client.Conn.(*net.TCPConn).SetLinger(0)
+			_ = client.Close()
+		}
 		return false
 	}
 	select {

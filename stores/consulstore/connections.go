@@ -53,7 +53,7 @@ func (s *Store) doIn(ctx context.Context, limit slots, send func() error) error 
 }
 
 // do sends a request, and repeats it while it is throttled. It reconnects if the agent cannot serve
-// requests, because the agent's address may have moved to one that can.
+// requests, because the agent's address may have moved to one that can, and if an idle connection was dead.
 // The error is an [interruptedError] if the caller may try again.
 func (s *Store) do(ctx context.Context, send func() error) error {
 	err := s.throttle.Do(ctx, send)
@@ -62,6 +62,7 @@ func (s *Store) do(ctx context.Context, send func() error) error {
 		s.connections.Reconnect()
 		return interruptedError{err}
 	case ctx.Err() == nil && connectionLost(err):
+		s.connections.Failed()
 		return interruptedError{err}
 	}
 	return err

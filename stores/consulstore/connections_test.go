@@ -233,3 +233,33 @@ func TestReconnectingSparesRequestsInFlight(t *testing.T) {
 		t.Errorf("List = %v with %d connections, want success and 2", err, connections.Load())
 	}
 }
+
+func TestResetConnectionsCostNoCall(t *testing.T) {
+	t.Parallel()
+	c := testserver.NewCertificates(t)
+	node := testserver.Consul(t, testserver.ConsulTLS(c.CA, c.Server.Cert, c.Server.Key))
+	declareNew(t, store(t, client(t, node.Addr)))
+
+	t.Run("HTTP/1", func(t *testing.T) {
+		p := testserver.NewProxy(t, node.Addr)
+		s, r := opened(t, p.Addr), longRequest("plain")
+		reset := func() {
+			acceptance.FillPool(t, p, func() { _, _ = s.(quorum.Lister).List(t.Context(), longRequest(""), "") })
+			p.ResetExisting()
+		}
+		reset()
+		mustAcquire(t, s, r)
+		reset()
+		mustExtend(t, s, r)
+		reset()
+		mustRelease(t, s, r)
+	})
+	t.Run("HTTP/2", func(t *testing.T) {
+		p, r := testserver.NewProxy(t, node.AddrTLS), longRequest("secure")
+		s := acceptance.MustOpen(t, consulstore.Opener(),
+			"consuls://"+p.Addr+"?name=a&min-ttl=1s&ca="+c.CA+"&cert="+c.Client.Cert+"&key="+c.Client.Key)
+		mustAcquire(t, s, r)
+		p.ResetExisting()
+		mustRelease(t, s, r)
+	})
+}

@@ -71,7 +71,7 @@
 // If the agent reports that a server has failed, or the connection to the agent is lost,
 // a call starts over, up to twice. At most one of its transactions takes effect.
 //
-// After a timeout or a server error, the store stops using the client's idle
+// After a timeout, a reset or a server error, the store stops using the client's idle
 // connections, because the network may have dropped them or the address may have
 // moved to another agent. Requests in flight are left to finish, with one exception:
 // the HTTP/2 connection of a client passed to [New] can only be replaced by closing

@@ -142,16 +142,22 @@ func connect(ctx context.Context, dsn *url.URL, tlsConfig func() *tls.Config) (*
 	return &driver{client: client, table: table, create: create, closeIdle: transport.CloseIdleConnections}, nil
 }
 
-// pool closes its idle connections when a request times out, because whatever dropped one connection
-// has probably dropped the others. A timeout while connecting is exempt: CloseIdleConnections would abort
-// that attempt, so a client that needs longer than one call to connect would never succeed.
+// pool closes its idle connections when a request times out or finds one of them dead, because whatever
+// dropped one connection has probably dropped the others. A timeout while connecting is exempt:
+// CloseIdleConnections would abort that attempt, so a client that needs longer than one call to connect
+// would never succeed.
 type pool struct{ transport *http.Transport }
 
 func (p pool) RoundTrip(r *http.Request) (*http.Response, error) {
-	var connected atomic.Bool
-	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	var connected, wasIdle atomic.Bool
+	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		connected.Store(true)
+		wasIdle.Store(info.WasIdle)
+	}})
 	response, err := p.transport.RoundTrip(r.WithContext(ctx))
-	if err != nil && connected.Load() && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	timedOut := connected.Load() && errors.Is(ctx.Err(), context.DeadlineExceeded)
+	reset := wasIdle.Load() && ctx.Err() == nil
+	if err != nil && (timedOut || reset) {
 		p.transport.CloseIdleConnections()
 	}
 	return response, err

@@ -136,6 +136,7 @@ func TestOwnedConnections(t *testing.T) {
 	runAll(t, map[string]func(*testing.T, *testserver.DynaliteServer){
 		"are opened on first use and closed by Close": testConnectionLifetime,
 		"are replaced after a timeout":                testDroppedConnections,
+		"reset connections cost no read":              testResetConnections,
 		"survive a timeout during the handshake":      testSlowHandshake,
 	})
 }
@@ -181,6 +182,16 @@ func testDroppedConnections(t *testing.T, server *testserver.DynaliteServer) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, _, err := s.Driver().Get(ctx, "test.a")
+	must(t, err)
+}
+
+func testResetConnections(t *testing.T, server *testserver.DynaliteServer) {
+	x, p := proxied(t, server)
+	network := testserver.NewProxy(t, p.Listener.Addr().String())
+	s, _ := quorum.As[*dynamostore.Store](acceptance.MustOpen(t, dynamostore.Opener(), table{"http://" + network.Addr, x.name}.dsn()))
+	acceptance.FillPool(t, network, func() { _ = s.Setup(t.Context()) })
+	network.ResetExisting()
+	_, _, err := s.Driver().Get(t.Context(), "test.a")
 	must(t, err)
 }
 

@@ -31,7 +31,7 @@
 //
 // The network may drop a connection silently, or the address may move to another API server. After
 // a timeout the store replaces connections that have been silent since the request, and after a
-// server error it reconnects. Other requests on those connections, including the application's,
+// reset or a server error it reconnects. Other requests on those connections, including the application's,
 // are left to finish. To detect such failures, an idle watch reads the record every ten seconds.
 //
 // # Stored data

@@ -23,7 +23,7 @@ func (s *Store) once(request *rest.Request) *rest.Request {
 }
 
 // do sends a request, and repeats it while it is throttled. After a server error it reconnects,
-// because the address may have moved to an API server that works.
+// because the address may have moved to an API server that works. It also does if an idle connection was dead.
 func (s *Store) do(ctx context.Context, request *rest.Request) (result rest.Result) {
 	err := s.throttle.Do(ctx, func() error {
 		result = request.Do(s.connections.Trace(ctx))
@@ -32,6 +32,8 @@ func (s *Store) do(ctx context.Context, request *rest.Request) (result rest.Resu
 	var status kerrors.APIStatus
 	if errors.As(err, &status) && status.Status().Code >= http.StatusInternalServerError {
 		s.connections.Reconnect()
+	} else if err != nil && status == nil && ctx.Err() == nil {
+		s.connections.Failed()
 	}
 	return result
 }

@@ -122,6 +122,31 @@ func TestDroppedConnectionsFailAtMostTwoCalls(t *testing.T) {
 	acceptance.DroppedConnections{Store: open(t, kubeconfigVia(t, node, p.Addr)), Forget: p.DropExisting, Other: open(t, node.Kubeconfig(node.Admin))}.Run(t)
 }
 
+func TestResetConnectionsFailOneCall(t *testing.T) {
+	t.Parallel()
+	node := testserver.Leases(t)
+	p := testserver.NewProxy(t, node.Addr)
+	transport := &http.Transport{
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, MaxIdleConnsPerHost: 25, // HTTP/1
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, p.Addr)
+		},
+	}
+	t.Cleanup(transport.CloseIdleConnections)
+	c := client(t, node, func(http.RoundTripper) http.RoundTripper { return transport })
+	s := store(t, c)
+	declareNew(t, s)
+	_ = s.Close() // disables background cleanup, whose reads would use up the dead connections
+	first, second := voteRequest("first", owner()), voteRequest("second", owner())
+	mustAcquire(t, s, first)
+	mustAcquire(t, s, second)
+	acceptance.FillPool(t, p, func() { c.Get().Namespace(namespace).Resource("leases").Do(t.Context()) })
+	<-time.After(200 * time.Millisecond) // net/http reports idle times that are slightly too short
+	p.ResetExisting()
+	wantOutcome(t, s.Release(t.Context(), first), quorum.OutcomeUnknown)
+	mustRelease(t, s, second)
+}
+
 // kubeconfigVia returns a kubeconfig that reaches the node through a proxy at addr.
 func kubeconfigVia(t *testing.T, node *testserver.LeasesNode, addr string) string {
 	t.Helper()
