@@ -181,7 +181,9 @@ func (b *batcher) closeIdleConnections(ctx context.Context) {
 		_ = b.client.Do(ctx, "ping", unwritable{})
 	}
 	for n := idlePipelineConnections(b.client); n > 0; n = min(n-1, idlePipelineConnections(b.client)) {
-		closePipelineConnection(ctx, b.client)
+		pipe := b.client.Pipeline()
+		pipe.Do(ctx, "ping", unwritable{})
+		_, _ = pipe.Exec(ctx)
 	}
 }
 
@@ -191,13 +193,6 @@ func idlePipelineConnections(c redis.UniversalClient) uint32 {
 		return stats.IdleConns
 	}
 	return 0
-}
-
-// closePipelineConnection closes the connection that the next pipeline would use.
-func closePipelineConnection(ctx context.Context, c redis.UniversalClient) {
-	pipe := c.Pipeline()
-	pipe.Do(ctx, "ping", unwritable{})
-	_, _ = pipe.Exec(ctx)
 }
 
 // unwritable is a command argument that cannot be encoded. Only the client's hooks see its error.

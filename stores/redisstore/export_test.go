@@ -123,3 +123,10 @@ func ExpireLines(s *Store) {
 		n.expiry.Reset(0)
 	}
 }
+
+// IdleLines returns the number of lines that s keeps for later requests.
+func IdleLines(s *Store) int {
+	s.lingering.mu.Lock()
+	defer s.lingering.mu.Unlock()
+	return len(s.lingering.idle)
+}

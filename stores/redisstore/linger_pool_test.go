@@ -4,6 +4,7 @@ package redisstore_test
 
 import (
 	"crypto/tls"
+	"errors"
 	"os"
 	"regexp"
 	"slices"
@@ -34,38 +35,73 @@ func (c *contest) connections() int {
 	return n
 }
 
+// blockTwo makes two requests of s wait in the server, until finish hands them their locks.
+func (c *contest) blockTwo(s *redisstore.Store) (finish func()) {
+	var held [2]quorum.Request
+	var results [2]func() error
+	for i := range held {
+		var waiter quorum.Request
+		held[i], waiter = c.queue(s, strconv.Itoa(i))
+		results[i] = startAcquire(c.t.Context(), c.t, s, waiter)
+		c.awaitBlocked(i + 1)
+	}
+	return func() {
+		for i, result := range results {
+			mustRelease(c.t, c.holder, held[i])
+			if err := result(); err != nil {
+				c.t.Error(err)
+			}
+		}
+	}
+}
+
 func TestFastHandoverTakesTwoConnectionsAndGivesThemBack(t *testing.T) {
-	for name, newStore := range map[string]func(*contest) *redisstore.Store{
-		"DSN":        func(c *contest) *redisstore.Store { return c.open("") },
-		"own client": func(c *contest) *redisstore.Store { return store(c.t, c.client(redis.Options{})) },
+	for name, newStore := range map[string]func(*contest) (*redisstore.Store, *redis.Client){
+		"DSN": func(c *contest) (*redisstore.Store, *redis.Client) { return c.open(""), nil },
+		"own client": func(c *contest) (*redisstore.Store, *redis.Client) {
+			own := c.client(redis.Options{})
+			return store(c.t, own), own
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newContest(t)
-			s := newStore(c)
+			s, own := newStore(c)
 			c.wantHandover(s, "first")
-			var finish []func()
-			for i := range 2 {
-				held, waiter := c.queue(s, strconv.Itoa(i))
-				result := startAcquire(t.Context(), t, s, waiter)
-				c.awaitBlocked(i + 1)
-				finish = append(finish, func() {
-					mustRelease(t, c.holder, held)
-					if err := result(); err != nil {
-						t.Error(err)
-					}
-				})
-			}
+			finish := c.blockTwo(s)
 			c.wantNoDelay(s, "third")
 			during := c.connections()
-			for _, f := range finish {
-				f()
-			}
+			finish()
 			redisstore.ExpireLines(s)
-			await(t, "two connections to be closed", func() bool { return c.connections() <= during-2 })
+			await(t, "two connections to be closed or returned to the pool", func() bool {
+				if own == nil {
+					return c.connections() <= during-2
+				}
+				pool := own.PoolStats().PipelineStats
+				return pool.IdleConns == pool.TotalConns
+			})
 			c.wantHandover(s, "afterward")
 		})
 	}
+}
+
+// Tracing hooks report every error but redis.Nil as a failed span.
+func TestHealthyServerFailsNoCommand(t *testing.T) {
+	t.Parallel()
+	c := newContest(t)
+	own := c.client(redis.Options{})
+	own.AddHook(wrapCommands(func(cmds []redis.Cmder, send func() error) error {
+		err := send()
+		if err != nil && !errors.Is(err, redis.Nil) && cmds[0].Name() != "client" { // CLIENT is go-redis's own handshake
+			t.Errorf("%s failed: %v", cmds[0].Name(), err)
+		}
+		return err
+	}))
+	s := store(t, own)
+	c.blockTwo(s)()
+	redisstore.ExpireLines(s)
+	await(t, "the lines to expire", func() bool { return redisstore.IdleLines(s) == 0 })
+	_ = s.Close()
 }
 
 func TestLingeringRequestLeavesOpenConnectionsToOtherCalls(t *testing.T) {

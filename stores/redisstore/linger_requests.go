@@ -71,22 +71,17 @@ func (l *lingering) put(n *line) {
 		return
 	}
 	l.idle = append(l.idle, n)
-	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends after closeLimit at the latest
+	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends without waiting for the server
 }
 
-// expire gives a line back if it is still idle.
+// expire discards a line if it is still idle.
 func (l *lingering) expire(n *line) {
 	l.mu.Lock()
-	i := slices.Index(l.idle, n)
-	if i < 0 {
-		l.mu.Unlock()
-		return
+	defer l.mu.Unlock()
+	if i := slices.Index(l.idle, n); i >= 0 {
+		l.idle = slices.Delete(l.idle, i, i+1)
+		l.discard(n)
 	}
-	l.idle = slices.Delete(l.idle, i, i+1)
-	l.goroutines.Add(1)
-	l.mu.Unlock()
-	defer l.goroutines.Done()
-	l.giveBack(n)
 }
 
 // start calls use on another goroutine, because go-redis does not interrupt a read when ctx is
