@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -37,59 +36,6 @@ func (s *Store) nodeOf(ctx context.Context, p *partition) (*node, error) {
 		s.dropOldNodes(ctx)
 	}
 	return known.(*node), nil
-}
-
-// An attempt to load the first slot map has discoveryLimit. The limit doubles after every
-// discoveriesPerLimit timeouts, up to maxDiscoveryDoublings times, in case the nodes are only distant.
-const (
-	discoveryLimit        = 250 * time.Millisecond
-	discoveriesPerLimit   = 3
-	maxDiscoveryDoublings = 5
-)
-
-// discoverSlots waits until the client has its first slot map. go-redis tries the addresses one by
-// one in random order, so an unresponsive node can use up the whole call. Concurrent attempts would
-// share one load, so each attempt has a short limit, and the next one probably starts with another node.
-func (s *Store) discoverSlots(ctx context.Context) error {
-	if s.discovered.Load() || len(s.cluster.Options().Addrs) < 2 {
-		return nil
-	}
-	select {
-	case s.discovering <- struct{}{}:
-		defer func() { <-s.discovering }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-	defer cancel()
-	for ctx.Err() == nil {
-		limit := discoveryLimit << min(s.slowDiscoveries/discoveriesPerLimit, maxDiscoveryDoublings)
-		timedOut, err := s.loadSlots(ctx, limit)
-		if !timedOut { // a failed attempt has tried every address
-			s.discovered.Store(err == nil)
-			return err
-		}
-		s.slowDiscoveries++
-	}
-	return ctx.Err()
-}
-
-// loadSlots makes one attempt to load the slot map. It returns in time even if the client ignores deadlines.
-func (s *Store) loadSlots(ctx context.Context, limit time.Duration) (timedOut bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	result := make(chan error, 1)
-	go func() { // ends with a response, the client's timeout or Close
-		_, err := s.cluster.MasterForKey(ctx, s.partitions[0].tag)
-		result <- err
-	}()
-	select {
-	case err = <-result:
-		deadline, _ := ctx.Deadline() // a connection can reach it just before the context does
-		return err != nil && (ctx.Err() != nil || !time.Now().Before(deadline)), err
-	case <-ctx.Done():
-		return true, ctx.Err()
-	}
 }
 
 // dropOldNodes removes the nodes that no longer serve a partition. Calls in flight on them

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"context"
 	"strings"
 
 	"github.com/quorumlock/quorum"
@@ -32,6 +33,9 @@ func FewPartitions(s *Store) { s.partitions = s.partitions[:16] }
 
 // FirstPartition limits a cluster store to the partition that Serve updates last.
 func FirstPartition(s *Store) { s.partitions = s.partitions[:1] }
+
+// DiscoverSlots waits until a cluster store has its first slot map.
+func DiscoverSlots(ctx context.Context, s *Store) error { return s.discoverSlots(ctx) }
 
 // Nodes returns the number of cluster nodes that s knows.
 func Nodes(s *Store) (n int) {

@@ -3,7 +3,6 @@
 package redisstore_test
 
 import (
-	"context"
 	"net"
 	"strings"
 	"testing"
@@ -175,20 +174,4 @@ func TestFailoverOfUnresponsiveClusterPrimary(t *testing.T) {
 			},
 		},
 	}.Run(t)
-}
-
-func TestNewClusterClientSkipsUnresponsiveAddress(t *testing.T) {
-	t.Parallel()
-	node := testserver.RedisCluster(t, 1, 0)[0]
-	silent := testserver.NewProxy(t, node.Addr)
-	silent.Silence()
-	dsn := clusterDSN(silent.Addr+","+node.Addr+","+testserver.NewProxy(t, node.Addr).Addr) + "&read_timeout=1h"
-	for range 12 { // go-redis tries the addresses in random order
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		_, err := fromDSN(t, dsn).Inspect(ctx, request("k", owner()))
-		cancel()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 }

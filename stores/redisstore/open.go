@@ -145,7 +145,9 @@ func newClusterClient(dsn *url.URL, login login) (redis.UniversalClient, error) 
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	connSettings{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout, &o.ConnMaxIdleTime, &o.PoolSize, &o.PipelinePoolSize}.setDefaults()
 	o.Dialer = quiet(login.dialer(o.DialTimeout, o.TLSConfig))
-	return redis.NewClusterClient(o), nil
+	c := redis.NewClusterClient(o)
+	c.OnNewNode(func(node *redis.Client) { node.AddHook(seedHook{node.Options().Addr}) })
+	return c, nil
 }
 
 // connSettings points to the connection settings that all kinds of client have.

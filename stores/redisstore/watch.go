@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // Watch implements [quorum.Watcher]. All watches of the store share one connection. After a
@@ -29,6 +30,11 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 	channels := []string{tag + ":wake:" + r.Key}
 	if s.cluster == nil {
 		channels = append(channels, s.keyspaceChannel+tag+":vote:"+r.Key)
+	} else {
+		// A load that the subscription began could hold up all calls at a silent seed.
+		limited, cancel := request.Bound(ctx, r.Limit)
+		_ = s.discoverSlots(limited) // the subscription reports a failure that lasts
+		cancel()
 	}
 	w := &watcher{notify: notify, failed: make(chan error, 1)}
 	if !s.subscriber.add(s.client, channels, w) {
