@@ -56,6 +56,7 @@ func MakeIdle(s *Store) {
 	s.StopCleanup(context.Background())
 	s.advice.background.Close()
 	s.responded.Store(0)
+	s.logins.used.Store(0)
 	s.reconnected.Store(0)
 }
 
@@ -67,3 +68,6 @@ func Reconnect(s *Store) {
 
 // EndpointAlias returns another spelling of an endpoint.
 var EndpointAlias = endpointAlias
+
+// RenewLease renews an etcd lease.
+var RenewLease = (*Store).renewLease

@@ -181,13 +181,21 @@ func memberFailed(err error) bool {
 // get reads keys.
 func (s *Store) get(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
 	return repeatable(ctx, s, func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return s.client().Get(ctx, key, options...)
+		kv, err := s.kv(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return kv.Get(ctx, key, options...)
 	})
 }
 
 // timeToLive reads the remaining TTL of a lease.
 func (s *Store) timeToLive(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseTimeToLiveResponse, error) {
 	return repeatable(ctx, s, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-		return s.client().TimeToLive(ctx, id)
+		lessor, err := s.lessor(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return lessor.TimeToLive(ctx, id)
 	})
 }

@@ -1,0 +1,103 @@
+package etcdstore
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// This file routes the requests of a client with a password through [withSharedLogin]. An interceptor
+// cannot do that, because none can be added to the application's client.
+
+func hasPassword(c *clientv3.Client) bool { return c.Username != "" && c.Password != "" }
+
+// logIn gives the client a new auth token. The client has no method for that, but logs in before it
+// opens a stream. The stream ends with ctx.
+func (s *Store) logIn(ctx context.Context) error {
+	_, err := etcdserverpb.NewLeaseClient(s.client().ActiveConnection()).LeaseKeepAlive(ctx, grpc.WaitForReady(true))
+	return err
+}
+
+// kv returns the KV for one request. It never bypasses a wrapper that the application has installed, such
+// as a namespace.
+func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
+	c := s.client()
+	if !hasPassword(c) {
+		return c.KV, nil
+	}
+	if !reflect.DeepEqual(c.KV, clientv3.NewKV(c)) { // the type alone would miss a wrapper of the gRPC client
+		return c.KV, s.logins.refreshIfIdle(ctx)
+	}
+	return clientv3.NewKVFromKVClient(passwordKV{clientv3.RetryKVClient(c), &s.logins}, c), nil
+}
+
+// lessor is like kv for Grant and TimeToLive, which start nothing that must be closed.
+func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {
+	c := s.client()
+	if !hasPassword(c) {
+		return c.Lease, nil
+	}
+	lessor := clientv3.NewLeaseFromLeaseClient(passwordLease{clientv3.RetryLeaseClient(c), &s.logins}, c, 0)
+	if reflect.TypeOf(c.Lease) != reflect.TypeOf(lessor) {
+		return c.Lease, s.logins.refreshIfIdle(ctx)
+	}
+	return lessor, nil
+}
+
+type passwordKV struct {
+	etcdserverpb.KVClient
+	logins *logins
+}
+
+func (p passwordKV) Range(ctx context.Context, r *etcdserverpb.RangeRequest, options ...grpc.CallOption) (*etcdserverpb.RangeResponse, error) {
+	return withSharedLogin(ctx, p.logins, p.KVClient.Range, r, options)
+}
+
+func (p passwordKV) Txn(ctx context.Context, r *etcdserverpb.TxnRequest, options ...grpc.CallOption) (*etcdserverpb.TxnResponse, error) {
+	return withSharedLogin(ctx, p.logins, p.KVClient.Txn, r, options)
+}
+
+type passwordLease struct {
+	etcdserverpb.LeaseClient
+	logins *logins
+}
+
+func (p passwordLease) LeaseGrant(ctx context.Context, r *etcdserverpb.LeaseGrantRequest, options ...grpc.CallOption) (*etcdserverpb.LeaseGrantResponse, error) {
+	return withSharedLogin(ctx, p.logins, p.LeaseClient.LeaseGrant, r, options)
+}
+
+func (p passwordLease) LeaseTimeToLive(ctx context.Context, r *etcdserverpb.LeaseTimeToLiveRequest, options ...grpc.CallOption) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
+	return withSharedLogin(ctx, p.logins, p.LeaseClient.LeaseTimeToLive, r, options)
+}
+
+// renewUnary renews a lease without a pooled stream. It retries once after any failure, and until ctx
+// is done after lost connections.
+func (s *Store) renewUnary(ctx context.Context, id clientv3.LeaseID) (alive bool, err error) {
+	for first := true; ; first = false {
+		ttl, err := withSharedLogin(ctx, &s.logins, s.keepAlive, id, []grpc.CallOption{grpc.WaitForReady(true)})
+		switch err = clientv3.ContextError(ctx, err); {
+		case err == nil:
+			return ttl > 0, nil
+		case ctx.Err() != nil, errors.Is(err, rpctypes.ErrNoLeader), !first && status.Code(err) != codes.Unavailable:
+			return false, err
+		case !first:
+			time.Sleep(minLeaderPause)
+		}
+	}
+}
+
+// keepAlive calls etcd's streaming method as a unary one. The server sees a stream with one request, but the
+// etcd client does not log in for it. Sharing a stream would instead serialize renewals; see keepAliveStream.
+func (s *Store) keepAlive(ctx context.Context, id clientv3.LeaseID, options ...grpc.CallOption) (ttl int64, err error) {
+	req, reply := &etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}, &etcdserverpb.LeaseKeepAliveResponse{}
+	err = s.client().ActiveConnection().Invoke(ctx, etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, req, reply, options...)
+	return reply.TTL, err
+}

@@ -1,0 +1,204 @@
+//go:build unix
+
+package etcdstore_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/etcdstore"
+)
+
+// passwordServer is a server with the user "worker", whose auth tokens outlast the test.
+type passwordServer struct {
+	*testserver.EtcdNode
+	root *clientv3.Client
+}
+
+func newPasswordServer(t *testing.T) passwordServer {
+	t.Helper()
+	node := testserver.Etcd(t, testserver.EtcdFlags("--bcrypt-cost=4"))
+	guard(t, client(t, node), "worker", password)
+	return passwordServer{node, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, Username: "root", Password: "root"})}
+}
+
+func workerDSN(addr string) string { return "etcd://worker:" + password + "@" + addr + "?name=a" }
+
+func workerClient(t *testing.T, addr string, options ...grpc.DialOption) *clientv3.Client {
+	t.Helper()
+	return clientOf(t, clientv3.Config{Endpoints: []string{addr}, Username: "worker", Password: password, DialOptions: options})
+}
+
+// setPassword also makes the server reject the user's auth tokens, with the same error as for expired ones.
+func (p passwordServer) setPassword(t *testing.T, to string) {
+	t.Helper()
+	if _, err := p.root.UserChangePassword(t.Context(), "worker", to); err != nil {
+		t.Fatal(err)
+	}
+}
+
+const (
+	burstSize = 100
+	// fewLogins leaves room for background requests, and for repeated logins on a slow machine.
+	fewLogins = 16
+)
+
+// burst runs concurrent calls, which must succeed with at most the given number of logins.
+func (p passwordServer) burst(t *testing.T, what string, limit int, call func(i int) error) {
+	t.Helper()
+	before, errs := p.Logins(), make([]error, burstSize)
+	var all sync.WaitGroup
+	for i := range errs {
+		all.Go(func() { errs[i] = call(i) })
+	}
+	all.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+	logins, report := p.Logins()-before, t.Logf
+	if logins > limit {
+		report = t.Errorf
+	}
+	report("%s: %d logins (limit %d)", what, logins, limit)
+}
+
+// burstRequests returns requests for separate keys that do not time out on a slow machine.
+func burstRequests() []quorum.Request {
+	all := make([]quorum.Request, burstSize)
+	for i := range all {
+		all[i] = newRequest(fmt.Sprint("order-", i), owner())
+		all[i].TTL, all[i].Limit = maxTTL, time.Minute
+	}
+	return all
+}
+
+func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]func(t *testing.T, addr string) *etcdstore.Store{
+		"DSN":             func(t *testing.T, addr string) *etcdstore.Store { return opened(t, workerDSN(addr)) },
+		"supplied client": func(t *testing.T, addr string) *etcdstore.Store { return store(t, workerClient(t, addr)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := newPasswordServer(t)
+			proxy := testserver.NewProxy(t, server.Addr)
+			s, requests, ctx := open(t, proxy.Addr), burstRequests(), t.Context()
+			declareNew(t, s)
+			acquire := func(i int) error { return second(s.Acquire(ctx, requests[i])) }
+			extend := func(i int) error { return second(s.Extend(ctx, requests[i])) }
+
+			server.setPassword(t, password)
+			server.burst(t, "acquisitions with an expired token", fewLogins, acquire)
+			server.burst(t, "three locks each", 1, func(i int) (err error) { // the store's advice may still log in
+				for range 3 {
+					err = errors.Join(err, s.Release(ctx, requests[i]))
+					requests[i].Owner = owner()
+					err = errors.Join(err, acquire(i))
+				}
+				return err
+			})
+			server.setPassword(t, password)
+			server.burst(t, "renewals with an expired token", fewLogins, extend)
+
+			proxy.Silence()
+			hurried := requests[0]
+			hurried.Limit = 20 * time.Millisecond
+			if _, err := s.Extend(ctx, hurried); err == nil {
+				t.Fatal("a renewal succeeded without a response")
+			}
+			proxy.Resume()
+			server.burst(t, "renewals after a timeout", 1, extend)
+
+			watches, stop := context.WithCancel(ctx)
+			defer stop()
+			var started atomic.Int32
+			server.burst(t, "watches", fewLogins, func(i int) error {
+				defer stop()
+				return s.Watch(watches, requests[i], func(w quorum.Wake) {
+					if w.Kind == quorum.WakeStarted && started.Add(1) == burstSize {
+						stop()
+					}
+				})
+			})
+
+			server.setPassword(t, "another")
+			if err := extend(0); !errors.Is(err, fs.ErrPermission) {
+				t.Errorf("Extend with a wrong password = %v, want a permission error", err)
+			}
+			server.setPassword(t, password)
+			acceptance.AwaitRenewal(t, s, requests[0])
+		})
+	}
+}
+
+func TestClientWithNamespaceSharesLoginAfterIdlePeriod(t *testing.T) {
+	t.Parallel()
+	const space = "quorum/app/"
+	server := newPasswordServer(t)
+	c := workerClient(t, server.Addr)
+	c.KV, c.Lease = namespace.NewKV(c.KV, space), namespace.NewLease(c.Lease, space)
+	s, requests := store(t, c), burstRequests()
+	declareNew(t, s)
+	etcdstore.MakeIdle(s)
+	server.setPassword(t, password)
+	server.burst(t, "acquisitions", fewLogins, func(i int) error { return second(s.Acquire(t.Context(), requests[i])) })
+	server.burst(t, "renewals", 0, func(i int) error { return second(s.Extend(t.Context(), requests[i])) })
+	if reply, err := server.root.Get(t.Context(), space, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || reply.Count < burstSize {
+		t.Errorf("the locks are not in the namespace: %v, %v", reply, err)
+	}
+}
+
+// The auth token of the previous user stays valid.
+func TestRotatedUserAppliesWhenPreviousUserLosesItsRole(t *testing.T) {
+	t.Parallel()
+	server := newPasswordServer(t)
+	s, rotate := acceptance.OpenRotatable(t, etcdstore.Opener(), workerDSN(server.Addr))
+	declareNew(t, store(t, server.root))
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	rotate("etcd://root:root@" + server.Addr + "?name=a")
+	if _, err := server.root.UserRevokeRole(t.Context(), "worker", "locks"); err != nil {
+		t.Fatal(err)
+	}
+	acceptance.AwaitRenewal(t, s, r)
+}
+
+func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T) {
+	t.Parallel()
+	var sent atomic.Int32
+	intercept := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName && sent.Add(1) <= 2 {
+			return status.Error(codes.Unavailable, "connection reset by peer")
+		}
+		return next(ctx, method, req, reply, cc, opts...)
+	}
+	c := workerClient(t, newPasswordServer(t).Addr, grpc.WithChainUnaryInterceptor(intercept))
+	s := store(t, c)
+	lease, err := c.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(etcdstore.RenewLease(s, t.Context(), lease.ID), second(c.Revoke(t.Context(), lease.ID))); err != nil {
+		t.Fatal(err)
+	}
+	if err := etcdstore.RenewLease(s, t.Context(), lease.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		t.Errorf("the renewal of a revoked lease = %v, want %v", err, rpctypes.ErrLeaseNotFound)
+	}
+}
