@@ -24,7 +24,8 @@ type Footprint struct {
 	// Server is the address of a server that has never been used, or "" for a local store. Requests
 	// to a server are counted as round trips on the network, and those to a local store as calls.
 	Server string
-	// DSN returns the DSN of a client that reaches the server at addr.
+	// DSN returns the DSN of a client that reaches the server at addr. It should authenticate if the
+	// server supports that, so that logins count against the limits.
 	DSN func(addr string) string
 
 	Connections ConnectionLimits

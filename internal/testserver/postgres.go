@@ -38,6 +38,7 @@ type postgresOptions struct {
 	standby *PostgresNode
 	tls     *Certificates
 	mutual  bool
+	scram   bool
 }
 
 // PostgresOption is an option for [Postgres].
@@ -62,6 +63,11 @@ func PostgresTLS() PostgresOption {
 // PostgresMutualTLS makes the server accept only TLS, and only users with a certificate for their name.
 func PostgresMutualTLS(c *Certificates) PostgresOption {
 	return func(o *postgresOptions) { o.tls, o.mutual = c, true }
+}
+
+// PostgresPasswords makes a server without TLS require a password of every user except postgres.
+func PostgresPasswords() PostgresOption {
+	return func(o *postgresOptions) { o.scram = true }
 }
 
 // StandbyOf makes the server a streaming standby of primary.
@@ -221,6 +227,12 @@ func (n *PostgresNode) create() {
 // configure writes postgresql.conf.
 func (n *PostgresNode) configure() {
 	n.t.Helper()
+	if n.options.scram {
+		const rules = "host all postgres 127.0.0.0/8 trust\nhost all all 127.0.0.0/8 scram-sha-256\n"
+		if err := os.WriteFile(filepath.Join(n.data(), "pg_hba.conf"), []byte(rules), 0o644); err != nil {
+			n.t.Fatal(err)
+		}
+	}
 	lines := append([]string{
 		"listen_addresses = '" + Host() + "'", "unix_socket_directories = ''", "port = " + strconv.Itoa(n.port),
 		"fsync = off", "max_connections = 200", "shared_buffers = 16MB", "max_wal_size = 256MB", "logging_collector = off",

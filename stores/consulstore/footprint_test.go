@@ -12,10 +12,12 @@ import (
 
 func TestFootprint(t *testing.T) {
 	t.Parallel()
+	node := testserver.Consul(t, testserver.ConsulTokens(management))
+	token := restrictedToken(t, node, "quorum", "nothing")
 	acceptance.Footprint{
 		Opener:      consulstore.Opener(),
-		Server:      testserver.Consul(t).Addr,
-		DSN:         func(addr string) string { return "consul://" + addr + "?name=a" },
+		Server:      node.Addr,
+		DSN:         func(addr string) string { return "consul://:" + token + "@" + addr + "?name=a" },
 		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 14, Loaded: 65, After: 64},
 		Requests:    acceptance.RequestLimits{Free: 8, Waiting: 10, Contended: 15},
 	}.Run(t)

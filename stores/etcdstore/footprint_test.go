@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
@@ -14,8 +13,8 @@ func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{
 		Opener:      etcdstore.Opener(),
-		Server:      testserver.Etcd(t).Addr,
-		DSN:         func(addr string) string { return "etcd://" + addr + "?name=a" },
+		Server:      newPasswordServer(t).Addr,
+		DSN:         workerDSN,
 		Connections: acceptance.ConnectionLimits{Idle: 1, Slots: 1, Loaded: 1, After: 1},
 		Requests:    acceptance.RequestLimits{Free: 4, Waiting: 6, Contended: 10},
 	}.Run(t)

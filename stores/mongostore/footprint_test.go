@@ -13,9 +13,11 @@ import (
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{
-		Opener:      mongostore.Opener(),
-		Server:      testserver.NewMongoDB(t).Addr(),
-		DSN:         func(addr string) string { return "mongodb://" + addr + "/locks?name=a&directConnection=true" },
+		Opener: mongostore.Opener(),
+		Server: testserver.NewSecureMongoDB(t, testserver.NewCertificates(t)).Addr(),
+		DSN: func(addr string) string {
+			return "mongodb://root:root@" + addr + "/locks?name=a&directConnection=true&authSource=admin"
+		},
 		Connections: acceptance.ConnectionLimits{Idle: 6, Slots: 36, Loaded: 30, After: 30}, // a slot's waiter can use all 32 turns of kvstore
 		Requests:    acceptance.RequestLimits{Free: 6, Waiting: 40, Contended: 10},
 	}.Run(t)

@@ -3,6 +3,7 @@
 package mysqlstore_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -11,11 +12,13 @@ import (
 
 func TestFootprint(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *flavor) {
-		server, table := f.shared(t), newName()
+		server := f.shared(t)
+		user, dsn := account(t, server, newName(), "")
+		server.Exec(t, "GRANT ALL ON locks.* TO "+user)
 		acceptance.Footprint{
 			Opener:      mysqlstore.Opener(),
 			Server:      server.Addr,
-			DSN:         func(addr string) string { return at(addr, table) },
+			DSN:         func(addr string) string { return strings.Replace(dsn, server.Addr, addr, 1) },
 			Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 3, Loaded: 16, After: 16},
 			Requests:    acceptance.RequestLimits{Free: 3, Waiting: 30, Contended: 8},
 		}.Run(t)

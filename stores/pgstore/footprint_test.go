@@ -14,10 +14,12 @@ import (
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	most := max(16, 4*runtime.GOMAXPROCS(0)) + 2 // the pool, the listener and the check for a failover
+	node := testserver.Postgres(t, testserver.PostgresPasswords())
+	node.Exec("create role app login superuser password 'secret'")
 	acceptance.Footprint{
 		Opener:      pgstore.Opener(),
-		Server:      testserver.Postgres(t).Addr,
-		DSN:         func(addr string) string { return "postgres://postgres@" + addr + "/postgres?name=a&sslmode=disable" },
+		Server:      node.Addr,
+		DSN:         func(addr string) string { return "postgres://app:secret@" + addr + "/postgres?name=a&sslmode=disable" },
 		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 3, Loaded: most, After: most},
 		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 5, Contended: 5},
 	}.Run(t)

@@ -14,8 +14,8 @@ func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{
 		Opener:      redisstore.Opener(),
-		Server:      testserver.Redis(t).Addr,
-		DSN:         func(addr string) string { return "redis://" + addr + "?name=a" },
+		Server:      testserver.Redis(t, testserver.RedisConfig("requirepass secret")).Addr,
+		DSN:         func(addr string) string { return "redis://:secret@" + addr + "?name=a" },
 		Connections: acceptance.ConnectionLimits{Idle: 4, Slots: 8, Loaded: 8, After: 8},
 		Requests:    acceptance.RequestLimits{Free: 3, Waiting: 8, Contended: 5},
 	}.Run(t)
