@@ -25,7 +25,7 @@ type Call[Q, R any] struct {
 	ctx    context.Context
 	key    string
 	done   chan struct{}
-	flight *flight[Q, R] // nil while the call is queued; guarded by Batcher.mu
+	flight *flight[Q, R] // nil while the call is queued; guarded by the mutex of the queue
 }
 
 // Batcher groups requests of type Q, whose responses have type R. It is safe for
@@ -73,7 +73,22 @@ type flight[Q, R any] struct {
 	calls   []*Call[Q, R]
 	ctx     context.Context
 	cancel  context.CancelFunc
-	waiting int // callers that have not given up; guarded by Batcher.mu
+	waiting int // callers that have not given up; guarded by the mutex of the queue
+}
+
+// leave records that a caller has given up, and cancels f after the last one.
+func (f *flight[Q, R]) leave() {
+	if f.waiting--; f.waiting == 0 {
+		f.cancel()
+	}
+}
+
+// finish delivers the results.
+func (f *flight[Q, R]) finish() {
+	f.cancel()
+	for _, c := range f.calls {
+		close(c.done)
+	}
 }
 
 // Do sends a request and returns its response. Requests with the same key never
@@ -123,11 +138,8 @@ func (b *Batcher[Q, R]) enqueue(c *Call[Q, R]) bool {
 func (b *Batcher[Q, R]) abandon(c *Call[Q, R]) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if f := c.flight; f != nil {
-		f.waiting--
-		if f.waiting == 0 {
-			f.cancel()
-		}
+	if c.flight != nil {
+		c.flight.leave()
 	}
 }
 
@@ -135,10 +147,7 @@ func (b *Batcher[Q, R]) abandon(c *Call[Q, R]) {
 func (b *Batcher[Q, R]) run(f *flight[Q, R]) {
 	for ; f != nil; f = b.next() {
 		b.Send(f.ctx, f.calls)
-		f.cancel()
-		for _, c := range f.calls {
-			close(c.done)
-		}
+		f.finish()
 	}
 }
 
@@ -171,12 +180,24 @@ func (b *Batcher[Q, R]) take() *flight[Q, R] {
 	if len(b.queue) == 0 {
 		return nil
 	}
+	f, rest := b.split(b.queue, nil)
+	b.queue = rest
+	b.resetStall()
+	return f
+}
+
+// split divides queue, in place, into a batch or nil, and the calls that still wait. The batch has none
+// of the keys of except.
+func (b *Batcher[Q, R]) split(queue, except []*Call[Q, R]) (*flight[Q, R], []*Call[Q, R]) {
 	var calls []*Call[Q, R]
-	keys := make(map[string]bool, min(len(b.queue), b.MaxSize))
-	total, rest := 0, b.queue[:0]
-	for i, c := range b.queue {
+	keys := make(map[string]bool, min(len(queue), b.MaxSize))
+	for _, c := range except {
+		keys[c.key] = true
+	}
+	total, rest := 0, queue[:0]
+	for i, c := range queue {
 		if len(calls) > 0 && total >= b.MaxSize {
-			rest = append(rest, b.queue[i:]...)
+			rest = append(rest, queue[i:]...)
 			break
 		}
 		if c.ctx.Err() != nil {
@@ -186,8 +207,8 @@ func (b *Batcher[Q, R]) take() *flight[Q, R] {
 		if b.Size != nil {
 			size = b.Size(c.Request)
 		}
-		fits := total+size <= b.MaxSize && !keys[c.key]
-		if len(calls) > 0 && !(fits && b.compatible(calls[0], c)) {
+		fits := len(calls) == 0 || (total+size <= b.MaxSize && b.compatible(calls[0], c))
+		if !fits || keys[c.key] {
 			rest = append(rest, c)
 			continue
 		}
@@ -195,18 +216,16 @@ func (b *Batcher[Q, R]) take() *flight[Q, R] {
 		total += size
 		keys[c.key] = true
 	}
-	clear(b.queue[len(rest):])
-	b.queue = rest
-	b.resetStall()
+	clear(queue[len(rest):])
 	if len(calls) == 0 {
-		return nil
+		return nil, rest
 	}
 	f := &flight[Q, R]{calls: calls, waiting: len(calls)}
 	f.ctx, f.cancel = sharedContext(calls)
 	for _, c := range calls {
 		c.flight = f
 	}
-	return f
+	return f, rest
 }
 
 // compatible reports whether c may join the batch that starts with first.

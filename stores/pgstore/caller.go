@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorum/internal/batch"
 )
 
-// This file sends the requests of one [batch.Caller] on one connection at a time. A call that waits for
-// all slots of a semaphore would otherwise open a connection for each.
+// This file sends the requests of one [batch.Caller] through a [batch.Lane]. A call that waits for all
+// slots of a semaphore would otherwise open a connection for each.
 
 // callerOf returns the caller whose connection o shares, or nil. A renewal never waits for that connection.
 func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
@@ -22,18 +22,28 @@ func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
 
 // sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
 func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
-	batcher := batch.For(caller, s, func() *batch.Batcher[*operation, reply] {
-		// Behind a slow or dead connection, requests get another one while most of their time is left.
-		return &batch.Batcher[*operation, reply]{
-			Send: s.sendAtLeastOne, Compatible: compatible, Lanes: 1, MaxSize: maxBatch, MaxStall: o.Limit / 4,
+	lane := batch.For(caller, s, func() *batch.Lane[*operation, reply] {
+		return &batch.Lane[*operation, reply]{
+			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch,
+			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare,
 		}
 	})
 	for {
-		a, err := batcher.Do(ctx, o.Key, o)
+		a, err := lane.Do(ctx, o.Key, o)
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
 			return a, err
 		}
 	}
+}
+
+// hasSpare reports whether another request would leave the pool at its size, or at two connections. A
+// slow server makes all requests overdue, and must not receive more connections for that.
+func (s *Store) hasSpare() bool {
+	idle, busy := s.db.stats()
+	if s.owned != nil {
+		busy = int(s.owned.Stat().TotalConns()) // includes those that are still connecting
+	}
+	return idle > 0 || busy < 2
 }
 
 // sendAtLeastOne is like sendCalls, but sends the first call alone if the batch has skipped them all.
