@@ -45,9 +45,9 @@ func foreverIf(hangs bool) time.Duration {
 	return 0
 }
 
-func TestLockedRowDoesNotKeepAWaiterFromOtherSlots(t *testing.T) {
+func TestLockedRowDoesNotDelayTheHandoverOfAnotherSlot(t *testing.T) {
 	const n = 10
-	for range 5 {
+	for range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			server := initialized(t)
 			held, locked := occupySlots(t, server, n), time.Now().Add(4200*ms)
@@ -58,14 +58,14 @@ func TestLockedRowDoesNotKeepAWaiterFromOtherSlots(t *testing.T) {
 			time.AfterFunc(time.Until(locked), func() { _ = held[2].Release(t.Context()) })
 			time.AfterFunc(time.Until(released), func() { _ = held[0].Release(t.Context()) })
 			_, err := acquireSlot(t.Context(), l, n, quorum.Wait(time.Minute))
-			if took := time.Since(released); err != nil || took > 500*ms {
+			if took := time.Since(released); err != nil || took > 70*ms { // one poll and a few round trips
 				t.Errorf("Acquire = %v, %v after the release of a slot whose row is not locked", err, took)
 			}
 		})
 	}
 }
 
-func TestOneHungPollIsNotAnOutageForASlotWaiter(t *testing.T) {
+func TestHungPollDoesNotDelayTheHandoverOfASlot(t *testing.T) {
 	const n, runs = 10, 20
 	slow := 0
 	for run := range runs {
@@ -82,13 +82,13 @@ func TestOneHungPollIsNotAnOutageForASlotWaiter(t *testing.T) {
 			if err != nil {
 				t.Log(err)
 			}
-			if err != nil || time.Since(released) > 500*ms {
+			if err != nil || time.Since(released) > 100*ms {
 				slow++
 			}
 		})
 	}
 	if slow > runs/2 { // the request that hangs may be the one for the released slot
-		t.Errorf("%d of %d handovers failed or took more than 500ms", slow, runs)
+		t.Errorf("%d of %d handovers failed or took more than 100ms", slow, runs)
 	}
 }
 

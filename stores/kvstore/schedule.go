@@ -51,6 +51,7 @@ type scheduler struct {
 	mu      sync.Mutex
 	queue   []*job // in the order of arrival
 	running []*turn
+	peak    int           // the most turns that have run at the same time
 	average time.Duration // of a turn
 	latest  time.Duration // of the turn that ended last
 	drained chan struct{} // set by close, and closed when no turn is running
@@ -71,13 +72,12 @@ func (g group) sharesTurns() bool { return g.key != "" || g.reads != nil }
 
 // job is one caller's need for the driver.
 type job struct {
-	ctx    context.Context
-	kind   kind
-	group  group
-	call   *call            // nil unless the job is a request to the model
-	read   *sharedRead      // nil unless the job is one
-	caller *batching.Caller // limits the job to that caller's turns; may be nil
-	stall  time.Duration    // after which the caller's other jobs stop waiting for this one's turn
+	ctx   context.Context
+	kind  kind
+	group group
+	call  *call       // nil unless the job is a request to the model
+	read  *sharedRead // nil unless the job is one
+	sharing
 	// run executes the jobs of a turn, and returns the error that ended it. It must return when ctx is done.
 	run func(ctx context.Context, jobs []*job) error
 
@@ -187,6 +187,9 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 		}
 	case waiting: // a waiter tries again if it times out
 		due = max(s.backoff.resume.Sub(now), 0)
+		if j.read != nil {
+			due = max(due, j.read.delay)
+		}
 		j.ready = now.Add(due)
 	default: // the job keeps half of its time, so that the backoff does not fail it
 		due = partOfTimeLeft(j.ctx, 2, max(s.backoff.resume.Sub(now), 0))
@@ -260,7 +263,11 @@ func (s *scheduler) next(now time.Time) (best *job) {
 	}
 	onlyHolders := len(s.running)-turns[holding] >= width
 	loads := s.callerLoads(now)
+	pollsWait := s.spareIsTaken(loads)
 	for _, j := range s.queue {
+		if pollsWait && j.isSeparatePoll() {
+			continue
+		}
 		hasRoom := (j.kind == holding || !onlyHolders) && !s.waitsForCaller(j, loads[j.caller], now)
 		goesFirst := best == nil || turns[j.kind.lane()] < turns[best.kind.lane()]
 		if hasRoom && goesFirst && !now.Before(j.ready) && !s.waitsForGroup(j, now) {
@@ -299,6 +306,7 @@ func (s *scheduler) tooLate(j *job, now time.Time) bool {
 func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 	t := &turn{kind: k, jobs: jobs, began: now, waiting: len(jobs)}
 	s.running = append(s.running, t)
+	s.peak = max(s.peak, len(s.running))
 	if len(jobs) == 1 {
 		t.ctx, t.cancel = context.WithCancel(jobs[0].ctx)
 	} else {
@@ -345,6 +353,7 @@ func (s *scheduler) execute(t *turn) (err error) {
 		s.dispatch()
 	}()
 	if j := t.jobs[0]; j.caller != nil {
+		defer s.dispatchAfter(j.overdue).Stop()
 		defer s.dispatchAfter(j.stall).Stop()
 	}
 	return t.jobs[0].run(t.ctx, t.jobs)
