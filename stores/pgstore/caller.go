@@ -43,7 +43,19 @@ func (s *Store) hasSpare() bool {
 	if s.owned != nil {
 		busy = int(s.owned.Stat().TotalConns()) // includes those that are still connecting
 	}
-	return idle > 0 || busy < 2
+	return (idle > 0 || busy < 2) && !s.testsConnection()
+}
+
+// testsConnection reports whether the listener or the address check is connecting. Each needs the spare
+// connection to test its own.
+func (s *Store) testsConnection() bool {
+	if !s.addressCheck.running.TryLock() {
+		return true
+	}
+	s.addressCheck.running.Unlock()
+	s.listener.mu.Lock()
+	defer s.listener.mu.Unlock()
+	return s.listener.stop != nil && !s.listener.listening
 }
 
 // sendAtLeastOne is like sendCalls, but sends the first call alone if the batch has skipped them all.
