@@ -26,8 +26,12 @@ func (r *reporter) explainFailure(err error) error {
 // slotWaitReason describes a wait for a slot. It includes a holder and the queue position if e has them.
 func (r *reporter) slotWaitReason(e quorum.Event) string {
 	reason := fmt.Sprintf("all %d slots are in use", r.slots)
+	heldBy := ", including one held by "
+	if r.slots == 1 {
+		reason, heldBy = "the only slot is in use", " by "
+	}
 	if e.Label != "" {
-		reason += ", including one held by " + view.Label(e.Label)
+		reason += heldBy + view.Label(e.Label)
 	}
 	return reason + waitDetails(e) + "; " + slotHoldersAdvice(e.Key)
 }
