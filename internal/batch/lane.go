@@ -23,11 +23,16 @@ type Lane[Q, R any] struct {
 
 	mu      sync.Mutex
 	queue   []*Call[Q, R]
-	ready   time.Time           // the queue collects a wave until then
+	ready   time.Time           // nothing is sent until then
+	settled bool                // ready includes settleTime for the next batch
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
 	fastest time.Duration       // unlike an average, not raised by blocked requests
 	timer   *time.Timer         // runs while the queue is not empty
 }
+
+// settleTime precedes a second batch. If the process itself was paused, that lets it read the overdue
+// response, and start the other requests that HasSpare must count.
+const settleTime = 5 * time.Millisecond
 
 type laneFlight[Q, R any] struct {
 	*flight[Q, R]
@@ -39,7 +44,7 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{})}
 	l.update(func() {
 		if len(l.queue) == 0 {
-			l.ready = time.Now().Add(OriginOf(ctx).WaveDelay())
+			l.ready, l.settled = time.Now().Add(OriginOf(ctx).WaveDelay()), false
 		}
 		l.queue = append(l.queue, c)
 	})
@@ -100,7 +105,11 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		return 0
 	case age < overdue:
 		return overdue - age
-	case len(l.active) == 1 && l.HasSpare():
+	case len(l.active) > 1 || !l.HasSpare():
+	case !l.settled:
+		l.ready, l.settled = time.Now().Add(settleTime), true
+		return 0
+	default:
 		l.start(oldest.calls) // another request for the same row would block the second connection too
 	}
 	return min(overdue, Stalled(l.Timeout)-age) // nothing signals a change of HasSpare
@@ -111,7 +120,7 @@ func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
 	rules := Batcher[Q, R]{MaxSize: l.MaxSize, Compatible: l.Compatible}
 	f := &laneFlight[Q, R]{began: time.Now()}
 	if f.flight, l.queue = rules.split(l.queue, except); f.flight != nil {
-		l.active = append(l.active, f)
+		l.active, l.settled = append(l.active, f), false
 		go l.run(f) // exits with Send, whose context is canceled when the last caller of the batch returns
 	}
 }

@@ -12,18 +12,19 @@ import (
 
 func TestLaneLetsRequestsPassABlockedOne(t *testing.T) {
 	const roundTrip, timeout = 10 * time.Millisecond, time.Second
+	const settling = 5 * time.Millisecond
 	for name, test := range map[string]struct {
 		ahead           []string
 		noSpare, inWave bool
 		wait            time.Duration
 	}{
-		"idle":                       {},
-		"behind a healthy request":   {ahead: []string{"a"}, wait: roundTrip},
-		"in a wave":                  {ahead: []string{"a", "b"}, inWave: true, wait: time.Millisecond},
-		"behind a blocked request":   {ahead: []string{"blocked"}, wait: 3 * roundTrip},
-		"behind two for the one key": {ahead: []string{"blocked", "blocked"}, wait: 3 * roundTrip},
-		"no third connection":        {ahead: []string{"blocked", "blocked too"}, wait: timeout / 4},
-		"no spare connection":        {ahead: []string{"blocked"}, noSpare: true, wait: timeout / 4},
+		"idle":                        {},
+		"behind a healthy request":    {ahead: []string{"a"}, wait: roundTrip},
+		"in a wave":                   {ahead: []string{"a", "b"}, inWave: true, wait: time.Millisecond},
+		"behind a blocked request":    {ahead: []string{"blocked"}, wait: 3*roundTrip + settling},
+		"behind two for the same key": {ahead: []string{"blocked", "blocked"}, wait: 3*roundTrip + settling},
+		"no third connection":         {ahead: []string{"blocked", "blocked too"}, wait: timeout/4 + settling},
+		"no spare connection":         {ahead: []string{"blocked"}, noSpare: true, wait: timeout / 4},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			blocks := func(key string) bool { return strings.HasPrefix(key, "blocked") }
