@@ -25,7 +25,7 @@
 // need not, because losing one in a crash only delays a waiter.
 //
 // Waiters are served in arrival order. The server keeps a queue for each lock and announces
-// turns with NOTIFY. [Store.Watch] reports a pooler that does not deliver them.
+// turns with NOTIFY. Behind a pooler that does not deliver them, waiters poll for their turns.
 //
 // Each health check makes the server write a temporary file of about 70 kB, to detect a full
 // disk. The server counts it in pg_stat_database and logs it if log_temp_files is that low.

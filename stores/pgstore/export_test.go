@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/quorumlock/quorum"
 )
 
@@ -43,3 +45,9 @@ func (s *Store) AlwaysBatch() { s.batcher.Send = s.sendBatch }
 
 // SweepStatement returns a statement that only sweeps.
 func (s *Store) SweepStatement() string { return fmt.Sprintf(s.sql.sweep, minSweep) + "select" }
+
+// ListenThrough is like ListenOn, but calls config for each connection.
+func (s *Store) ListenThrough(config func() *pgx.ConnConfig) { s.direct = config }
+
+// SkipRetestPause lets the next watch test the delivery of notifications immediately.
+func (s *Store) SkipRetestPause() { s.delivery.retestAt.Store(0) }

@@ -43,6 +43,9 @@ type watch struct {
 // Watch implements [quorum.Watcher]. It reports a release if an Acquire has requested that, and
 // every manual deletion of a row. It does not report expiry. After reconnecting it reports a
 // change, because one may have been missed.
+//
+// Watch fails if a test notification does not arrive. After two such failures in a row, it waits for up
+// to 30 s before it connects again.
 func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.Wake)) error {
 	if err := s.member.Invalid(request.Watch, &r, &s.limits); err != nil {
 		return err
@@ -53,7 +56,7 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 	}
 	w := &watch{notify: notify, failed: make(chan error, 1)}
 	key := hex.EncodeToString([]byte(r.Key))
-	if !s.addWatch(ctx, key, w) {
+	if !s.delivery.awaitRetest(ctx) || !s.addWatch(ctx, key, w) {
 		return nil
 	}
 	defer s.removeWatch(key, w)
@@ -233,10 +236,6 @@ const (
 	firstReconnect = 50 * time.Millisecond // the initial backoff, which doubles after each failure
 )
 
-// errNotDelivered means that LISTEN succeeded but no notification arrived.
-var errNotDelivered = errors.New("LISTEN succeeded but no notification arrived, which is typical of a pooler in transaction mode; " +
-	"set a direct address with ListenOn")
-
 // listen maintains the LISTEN connection until ctx is canceled or reconnecting fails. It closes
 // stopped when it returns.
 func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
@@ -255,6 +254,9 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 		// A failure of the first connection suggests a misconfiguration and is reported immediately.
 		failures++
 		if failures > maxReconnects || !worked {
+			if errors.Is(err, errNotDelivered) {
+				s.delivery.failed()
+			}
 			s.listener.fail(err)
 			return
 		}
@@ -275,13 +277,14 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 // receive connects and delivers notifications until the connection breaks. worked reports whether
 // the connection was established.
 func (s *Store) receive(ctx context.Context) (worked bool, err error) {
-	c, process, end, err := s.connectListener(ctx)
+	c, process, end, err := s.connectListener(ctx, s.delivery.patience())
 	if err != nil {
 		return false, err
 	}
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	s.delivery.succeeded()
 	s.listener.start(process, cancel)
 	for err == nil {
 		err = s.receiveOrPing(ctx, c)
@@ -324,8 +327,8 @@ func (s *Store) receiveUntil(ctx context.Context, c *pgx.Conn) (received bool, e
 }
 
 // connectListener returns a listening connection and its server's value of processSQL. It verifies
-// delivery by sending a notification through the store's pool.
-func (s *Store) connectListener(ctx context.Context) (c *pgx.Conn, process string, end func(), err error) {
+// delivery with testListener.
+func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c *pgx.Conn, process string, end func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, listenLimit)
 	defer cancel()
 	if s.direct != nil {
@@ -336,23 +339,42 @@ func (s *Store) connectListener(ctx context.Context) (c *pgx.Conn, process strin
 	if err != nil {
 		return nil, "", nil, err
 	}
-	nonce := "? " + rand.Text()
-	if _, err = c.Exec(ctx, s.sql.listen, pgx.QueryExecModeSimpleProtocol); err == nil {
-		err = s.send(ctx, listenLimit, query{text: s.sql.notify, args: []any{nonce}, into: []any{&process}})
+	if process, err = s.testListener(ctx, c, patience); err != nil {
+		end()
+		return nil, "", nil, err
 	}
-	for err == nil {
-		n, failed := c.WaitForNotification(ctx)
-		switch {
-		case failed == nil && n.Payload == nonce:
-			return c, process, end, nil
-		case failed != nil && ctx.Err() == context.DeadlineExceeded:
-			err = errNotDelivered
-		default:
-			err = failed
+	return c, process, end, nil
+}
+
+// testListener makes c listen, and waits for a notification that it sends through the store's pool. If c
+// leads to a proxy, it waits only for patience plus a round trip.
+func (s *Store) testListener(ctx context.Context, c *pgx.Conn, patience time.Duration) (process string, err error) {
+	began := time.Now()
+	// The query returns a row if the process ID was announced by a proxy; see queryRow.
+	listen := fmt.Sprintf("%s; select 1 where pg_backend_pid() <> %d", s.sql.listen, c.PgConn().PID())
+	proxied, err := c.Exec(ctx, listen, pgx.QueryExecModeSimpleProtocol)
+	if err != nil {
+		return "", err
+	}
+	roundTrip, nonce := time.Since(began), "? "+rand.Text()
+	if err := s.send(ctx, listenLimit, query{text: s.sql.notify, args: []any{nonce}, into: []any{&process}}); err != nil {
+		return "", err
+	}
+	if proxied.RowsAffected() > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, patience+roundTrip)
+		defer cancel()
+	}
+	for {
+		switch n, err := c.WaitForNotification(ctx); {
+		case err != nil && ctx.Err() == context.DeadlineExceeded:
+			return "", errNotDelivered
+		case err != nil:
+			return "", err
+		case n.Payload == nonce:
+			return process, nil
 		}
 	}
-	end()
-	return nil, "", nil, err
 }
 
 // closeWithTimeout closes a connection, waiting at most closeLimit for the server.

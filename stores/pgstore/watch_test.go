@@ -82,7 +82,7 @@ func TestNotifiesOnlyKeysWithWaiters(t *testing.T) {
 func TestWatchOutlivesItsConnection(t *testing.T) {
 	s, schema, p := fresh(t)
 	wakes, _ := watch(t, s, "k")
-	broken := one[int](t, p, "select count(*) from (select pg_terminate_backend(pid) from pg_stat_activity where query = $1) k",
+	broken := one[int](t, p, "select count(*) from (select pg_terminate_backend(pid) from pg_stat_activity where starts_with(query, $1)) k",
 		fmt.Sprintf(`listen "%s:wake"`, schema))
 	if broken != 1 {
 		t.Fatalf("%d connections are listening, want 1", broken)
