@@ -135,6 +135,7 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []Vote, err error) driver.Reply {
 	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err)}
 	a.Settled = verb == core.Acquire && t.set.shape.Nested() && settled(t.set.members[store], nested)
+	a.Silent = a.Outcome == core.Contended && missesNotifications(t.set.members[store])
 	if a.Outcome == core.Mismatch {
 		err = t.set.explain(err)
 	}
@@ -152,6 +153,12 @@ func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []V
 		r.Votes = nested
 	}
 	return r
+}
+
+// missesNotifications reports whether a [Watcher] has found that its notifications do not arrive.
+func missesNotifications(s Store) bool {
+	watcher, ok := As[interface{ MissesNotifications() bool }](s)
+	return ok && watcher.MissesNotifications()
 }
 
 // settled reports whether votes prove that every request to a member of s has had a definite outcome.

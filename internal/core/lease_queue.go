@@ -34,6 +34,7 @@ type queuePlace struct {
 	pollAt     clock.Instant // time of the next poll
 	rank       int           // number of waiters ahead, as of the last response
 	emptyPolls uint8         // consecutive requests for which the store kept no entry
+	pace       queuePace
 }
 
 const (
@@ -75,7 +76,7 @@ func (l *Lease) refreshEntry(now clock.Instant) {
 	if !l.cfg.Queues {
 		return
 	}
-	l.q.entry.keep, l.q.entry.claim = l.keep(), l.claim()
+	l.q.entry.keep, l.q.entry.claim = l.keep(), max(l.claim(), l.pacedClaim())
 	if l.waitUntil != Never {
 		l.q.entry.keep = min(l.q.entry.keep, max(l.waitUntil.Sub(now), 0)+time.Second) // until the entry is released
 	}
@@ -395,6 +396,7 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 		p.emptyPolls = 0
 		l.onTurn(now, i, 0)
 	case placeBehind:
+		longestPause := l.paceQueue(now, p, a)
 		p.emptyPolls, p.rank = 0, a.Rank
 		w.ready = w.ready.Without(i)
 		if l.nextWithoutWake(now, c, a) {
@@ -408,7 +410,7 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 			left = l.claim()
 		}
 		// The holder may release early, and the waiters ahead may all have crashed.
-		l.pollIn(now, i, min(left, aheadCheck)+time.Duration(ahead)*l.claim()+w.roundTrip/2)
+		l.pollIn(now, i, min(min(left, aheadCheck)+time.Duration(ahead)*l.claim()+w.roundTrip/2, longestPause))
 	case placeNotNeeded:
 		w.ready = w.ready.Without(i)
 	default:

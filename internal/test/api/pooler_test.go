@@ -1,0 +1,219 @@
+package api_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// pooledStore is like pgstore behind a pooler in transaction mode. Its first watch fails when the test
+// notification is overdue, and no watch ever starts.
+type pooledStore struct {
+	*memstore.Store
+	detected atomic.Bool
+}
+
+func (s *pooledStore) Limits() quorum.Limits {
+	limits := s.Store.Limits()
+	limits.Lingers = false
+	return limits
+}
+
+func (s *pooledStore) MissesNotifications() bool { return s.detected.Load() }
+
+func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, _ func(quorum.Wake)) error {
+	if s.detected.Load() {
+		<-ctx.Done()
+		return nil
+	}
+	time.Sleep(30 * time.Millisecond)
+	s.detected.Store(true)
+	return context.DeadlineExceeded
+}
+
+// poolerServer has clients at a round trip of 2 ms.
+type poolerServer struct{ store *memstore.Store }
+
+func newPoolerServer() poolerServer {
+	return poolerServer{memstore.New("a", memstore.WithClock(clock.Go()))}
+}
+
+func (s poolerServer) connect(t *testing.T, pooled bool) (*quorum.Locker, *storetest.Spoiled) {
+	var store quorum.Store = s.store
+	if pooled {
+		store = &pooledStore{Store: s.store}
+	}
+	locks, links := storetest.NewProcess(t, []quorum.Store{store})
+	links[0].Set(storetest.Always(storetest.Latency(time.Millisecond), storetest.LateReply(time.Millisecond)))
+	return locks, links[0]
+}
+
+// runPooled runs job concurrently in n pooled processes, and returns the time that they took.
+func runPooled(t *testing.T, n int, job func(i int, locks *quorum.Locker)) time.Duration {
+	server, began := newPoolerServer(), time.Now()
+	var jobs sync.WaitGroup
+	for i := range n {
+		locks, _ := server.connect(t, true)
+		jobs.Go(func() { job(i, locks) })
+	}
+	jobs.Wait()
+	return time.Since(began)
+}
+
+// A timedHold holds a lock once, and returns how long it has waited for it.
+type timedHold func(t *testing.T, locks *quorum.Locker, hold time.Duration) time.Duration
+
+func timedLock(options ...quorum.Option) timedHold {
+	return func(t *testing.T, locks *quorum.Locker, hold time.Duration) time.Duration {
+		began := time.Now()
+		lease, err := locks.Acquire(t.Context(), "k", options...)
+		waited := time.Since(began)
+		if err == nil {
+			time.Sleep(hold)
+			err = lease.Release(t.Context())
+		}
+		if err != nil {
+			t.Error(err)
+		}
+		return waited
+	}
+}
+
+func timedSlot(n int) timedHold {
+	return func(t *testing.T, locks *quorum.Locker, hold time.Duration) time.Duration {
+		began := time.Now()
+		slots, _ := locks.Slots("k", n)
+		slot, err := slots.Acquire(t.Context())
+		waited := time.Since(began)
+		if err == nil {
+			time.Sleep(hold)
+			err = slot.Release(t.Context())
+		}
+		if err != nil {
+			t.Error(err)
+		}
+		return waited
+	}
+}
+
+// The lock is busy a tenth of the time. The TTLs differ, so a waiter misjudges how long it has been held.
+func TestLightlyUsedLockBehindAPooler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const processes, callsEach = 4, 150
+		var waited atomic.Int64
+		runPooled(t, processes, func(i int, locks *quorum.Locker) {
+			var calls sync.WaitGroup
+			use := timedLock(quorum.TTL(time.Duration(12+i) * time.Second))
+			arrivals := rand.New(rand.NewPCG(uint64(i+1), 0))
+			for range callsEach {
+				time.Sleep(time.Duration(arrivals.ExpFloat64() * float64(400*time.Millisecond)))
+				calls.Go(func() { waited.Add(int64(use(t, locks, 10*time.Millisecond))) })
+			}
+			calls.Wait()
+		})
+		if mean := time.Duration(waited.Load() / (processes * callsEach)); mean > 100*time.Millisecond {
+			t.Errorf("the mean wait is %v, want at most 100ms", mean)
+		}
+	})
+}
+
+func TestSemaphoreBehindAPooler(t *testing.T) {
+	for _, c := range []struct {
+		name                    string
+		processes, slots, times int
+		limit                   time.Duration
+	}{
+		{"steady", 12, 4, 20, 13 * time.Second},
+		{"burst", 98, 2, 1, 11 * time.Second},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				took := runPooled(t, c.processes, func(_ int, locks *quorum.Locker) {
+					for range c.times {
+						timedSlot(c.slots)(t, locks, 100*time.Millisecond)
+					}
+				})
+				if took > c.limit {
+					t.Errorf("the jobs took %v, want at most %v", took, c.limit)
+				}
+			})
+		})
+	}
+}
+
+func TestFirstWaitBehindAPoolerIsShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		runPooled(t, 2, func(_ int, locks *quorum.Locker) {
+			if waited := timedLock()(t, locks, 50*time.Millisecond); waited > 100*time.Millisecond {
+				t.Errorf("waited %v for a hold of 50ms", waited)
+			}
+		})
+	})
+}
+
+func TestLongWaitBehindAPoolerPollsOnceASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newPoolerServer()
+		holder, _ := server.connect(t, false)
+		waiter, link := server.connect(t, true)
+		var holding sync.WaitGroup
+		holding.Go(func() { timedLock()(t, holder, time.Minute) })
+		time.Sleep(time.Second)
+		timedLock()(t, waiter, 0)
+		holding.Wait()
+		if n := len(link.Log(storetest.Verbs(storetest.VerbAcquire))); n > 70 {
+			t.Errorf("a wait of a minute took %d requests, want at most 70", n)
+		}
+	})
+}
+
+// Four processes use the key without a pause, and a fifth connects in the other way.
+func TestPooledAndDirectClientsDoNotStarveEachOther(t *testing.T) {
+	write, read := timedLock(), timedLock(quorum.Shared())
+	for name, c := range map[string]struct{ newcomer, others timedHold }{
+		"writer among writers": {write, write},
+		"writer among readers": {write, read},
+		"reader among writers": {read, write},
+		"semaphore":            {timedSlot(2), timedSlot(2)},
+	} {
+		for _, hold := range []time.Duration{20 * time.Millisecond, 700 * time.Millisecond, 3 * time.Second} {
+			for _, pooled := range []bool{true, false} {
+				t.Run(fmt.Sprintf("%s/hold=%v/pooled=%v", name, hold, pooled), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						server := newPoolerServer()
+						busy, stop := context.WithTimeout(t.Context(), 100*hold)
+						var others sync.WaitGroup
+						defer others.Wait()
+						defer stop()
+						for range 4 {
+							locks, _ := server.connect(t, !pooled)
+							others.Go(func() {
+								for busy.Err() == nil {
+									c.others(t, locks, hold)
+								}
+							})
+							time.Sleep(hold / 4)
+						}
+						locks, _ := server.connect(t, pooled)
+						for range 3 {
+							if waited := c.newcomer(t, locks, hold); waited > 12*hold {
+								t.Errorf("waited %v, want at most 12 holds", waited)
+							}
+							time.Sleep(hold)
+						}
+					})
+				})
+			}
+		}
+	}
+}
