@@ -15,7 +15,28 @@ var intendedChanges = []intendedChange{{
 	factor:    3.5,
 	reason:    "Callers that know nothing about the holds search for a free slot before they queue, so that none stays empty.",
 	note:      "In a burst, a semaphore sends up to 3.5 times as many requests per grant",
+}, pollsBehindPooler(do), pollsBehindPooler(flight), {
+	since:     "8c4bac55",
+	primitive: do,
+	where:     func(w workload) bool { return w.wakeup == pooler && w.giveUp == byDeadline },
+	outcome:   gaveUp,
+	factor:    1,
+	plus:      20,
+	reason:    "Without a backlog, a very short deadline ends a call before any rejection. Such calls used to fail with ErrHeld.",
+	note:      "a lightly used lock no longer builds up a backlog",
 }}
+
+func pollsBehindPooler(p primitive) intendedChange {
+	return intendedChange{
+		since:     "8c4bac55",
+		primitive: p,
+		where:     func(w workload) bool { return w.wakeup == pooler },
+		outcome:   requests,
+		factor:    2,
+		reason:    "Waiters that get no notifications poll often enough to notice their turns.",
+		note:      "A contended call can send up to twice as many requests",
+	}
+}
 
 // intendedChange accepts a bounded change of one outcome. It cannot excuse a crash, overlapping
 // holders or a missed recovery.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -21,6 +22,8 @@ type link struct {
 	*memstore.Store
 	down, hung period
 	process    *process
+
+	poolerDetected atomic.Bool
 }
 
 // oneWay varies by a tenth, so that concurrent requests can overtake each other.
@@ -92,6 +95,10 @@ func (l *link) Watch(ctx context.Context, r quorum.Request, notify func(quorum.W
 	if l.process.crashed.Load() {
 		return errConnection
 	}
+	if l.poolerDetected.Load() {
+		<-ctx.Done()
+		return nil
+	}
 	l.process.requests.Add(1)
 	if !sleep(ctx, l.oneWay()) {
 		return nil
@@ -99,15 +106,15 @@ func (l *link) Watch(ctx context.Context, r quorum.Request, notify func(quorum.W
 	if l.down.left() > 0 {
 		return errConnection
 	}
+	if l.process.wakeup == pooler {
+		return l.detectPooler(ctx)
+	}
 	connection, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 	if untilDown := time.Until(l.down.from); untilDown > 0 {
 		defer time.AfterFunc(untilDown, disconnect).Stop()
 	}
 	err := l.Store.Watch(connection, r, func(wake quorum.Wake) {
-		if l.process.wakeup == pooler && wake.Kind != quorum.WakeStarted {
-			return
-		}
 		time.AfterFunc(l.hung.left()+l.process.roundTrip/2, func() {
 			if connection.Err() == nil {
 				notify(wake)
@@ -119,3 +126,17 @@ func (l *link) Watch(ctx context.Context, r quorum.Request, notify func(quorum.W
 	}
 	return nil
 }
+
+// detectPooler fails a watch as pgstore does, once it has connected and its test notification is overdue.
+// The store's later tests are rare, and are left out.
+func (l *link) detectPooler(ctx context.Context) error {
+	const roundTrips, patience = 5, 20 * ms
+	if !sleep(ctx, roundTrips*l.process.roundTrip+patience) {
+		return nil
+	}
+	l.poolerDetected.Store(true)
+	return errConnection
+}
+
+// MissesNotifications is like the method of pgstore. Releases that predate it do not call it.
+func (l *link) MissesNotifications() bool { return l.poolerDetected.Load() }

@@ -19,7 +19,7 @@ func missesRecovery(w workload, o outcomes) bool {
 }
 
 // mustRecover reports whether a miss fails the row. Other misses are only printed, because the library
-// is known to stay slow behind a pooler and while one store hangs.
+// is known to stay slow while one store hangs.
 func mustRecover(w workload) bool {
-	return w.wakeup != pooler && w.fault != oneHung
+	return w.fault != oneHung
 }

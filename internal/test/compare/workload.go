@@ -28,7 +28,7 @@ type wakeup string
 const (
 	linger wakeup = "linger" // the store delays the response, as Redis does
 	watch  wakeup = "watch"  // the store sends a notification, as PostgreSQL does
-	pooler wakeup = "pooler" // the store promises notifications, but none arrives, as behind PgBouncer
+	pooler wakeup = "pooler" // the store finds out that its notifications do not arrive, as behind PgBouncer
 )
 
 // giveUp is how the impatient callers of a workload limit their wait.
