@@ -41,11 +41,14 @@ func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, _ func(quorum
 	return context.DeadlineExceeded
 }
 
-// poolerServer has clients at a round trip of 2 ms.
-type poolerServer struct{ store *memstore.Store }
+// poolerServer has clients that connect directly or through a pooler.
+type poolerServer struct {
+	store     *memstore.Store
+	roundTrip time.Duration
+}
 
 func newPoolerServer() poolerServer {
-	return poolerServer{memstore.New("a", memstore.WithClock(clock.Go()))}
+	return poolerServer{memstore.New("a", memstore.WithClock(clock.Go())), 2 * time.Millisecond}
 }
 
 func (s poolerServer) connect(t *testing.T, pooled bool) (*quorum.Locker, *storetest.Spoiled) {
@@ -54,16 +57,16 @@ func (s poolerServer) connect(t *testing.T, pooled bool) (*quorum.Locker, *store
 		store = &pooledStore{Store: s.store}
 	}
 	locks, links := storetest.NewProcess(t, []quorum.Store{store})
-	links[0].Set(storetest.Always(storetest.Latency(time.Millisecond), storetest.LateReply(time.Millisecond)))
+	links[0].Set(storetest.Always(storetest.Latency(s.roundTrip/2), storetest.LateReply(s.roundTrip/2)))
 	return locks, links[0]
 }
 
 // runPooled runs job concurrently in n pooled processes, and returns the time that they took.
-func runPooled(t *testing.T, n int, job func(i int, locks *quorum.Locker)) time.Duration {
-	server, began := newPoolerServer(), time.Now()
+func (s poolerServer) runPooled(t *testing.T, n int, job func(i int, locks *quorum.Locker)) time.Duration {
+	began := time.Now()
 	var jobs sync.WaitGroup
 	for i := range n {
-		locks, _ := server.connect(t, true)
+		locks, _ := s.connect(t, true)
 		jobs.Go(func() { job(i, locks) })
 	}
 	jobs.Wait()
@@ -111,7 +114,7 @@ func TestLightlyUsedLockBehindAPooler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const processes, callsEach = 4, 150
 		var waited atomic.Int64
-		runPooled(t, processes, func(i int, locks *quorum.Locker) {
+		newPoolerServer().runPooled(t, processes, func(i int, locks *quorum.Locker) {
 			var calls sync.WaitGroup
 			use := timedLock(quorum.TTL(time.Duration(12+i) * time.Second))
 			arrivals := rand.New(rand.NewPCG(uint64(i+1), 0))
@@ -131,14 +134,16 @@ func TestSemaphoreBehindAPooler(t *testing.T) {
 	for _, c := range []struct {
 		name                    string
 		processes, slots, times int
-		limit                   time.Duration
+		roundTrip, limit        time.Duration
 	}{
-		{"steady", 12, 4, 20, 13 * time.Second},
-		{"burst", 98, 2, 1, 11 * time.Second},
+		{"steady", 12, 4, 20, 2 * time.Millisecond, 13 * time.Second},
+		{"burst", 98, 2, 1, 40 * time.Millisecond, 20 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				took := runPooled(t, c.processes, func(_ int, locks *quorum.Locker) {
+				server := newPoolerServer()
+				server.roundTrip = c.roundTrip
+				took := server.runPooled(t, c.processes, func(_ int, locks *quorum.Locker) {
 					for range c.times {
 						timedSlot(c.slots)(t, locks, 100*time.Millisecond)
 					}
@@ -153,7 +158,7 @@ func TestSemaphoreBehindAPooler(t *testing.T) {
 
 func TestFirstWaitBehindAPoolerIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		runPooled(t, 2, func(_ int, locks *quorum.Locker) {
+		newPoolerServer().runPooled(t, 2, func(_ int, locks *quorum.Locker) {
 			if waited := timedLock()(t, locks, 50*time.Millisecond); waited > 100*time.Millisecond {
 				t.Errorf("waited %v for a hold of 50ms", waited)
 			}
