@@ -16,7 +16,7 @@ func TestDefaultRowsCoverEveryPrimitive(t *testing.T) {
 		"cancellations":        func(w workload) bool { return w.giveUp == byCancel || w.giveUp == byDeadline },
 		"a short TTL":          func(w workload) bool { return w.ttl <= shortTTL },
 		"a fault":              func(w workload) bool { return w.fault != noFault },
-		"an enforced recovery": func(w workload) bool { return mustRecover(w) && missesRecovery(w, outcomes{abnormal: 1}) },
+		"an enforced recovery": func(w workload) bool { return missesRecovery(w, outcomes{abnormal: 1}) },
 	} {
 		for _, p := range primitives {
 			if !slices.ContainsFunc(rows, func(w workload) bool { return w.primitive == p && has(w) }) {
@@ -29,7 +29,7 @@ func TestDefaultRowsCoverEveryPrimitive(t *testing.T) {
 func TestDefaultRowsGiveTheSemaphoreABacklog(t *testing.T) {
 	for _, f := range []fault{stall, allDown, allHung} {
 		hasBacklog := func(w workload) bool {
-			return w.primitive == slots && w.fault == f && mustRecover(w) && w.callsIn(w.faultLength) >= minBacklog
+			return w.primitive == slots && w.fault == f && w.callsIn(w.faultLength) >= minBacklog
 		}
 		if !slices.ContainsFunc(defaultWorkloads(), hasBacklog) {
 			t.Errorf("no semaphore must recover from a backlog after the fault %s", f)

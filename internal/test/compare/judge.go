@@ -47,11 +47,7 @@ func (j judge) row(w workload) verdict {
 		v.failures = append(v.failures, describe(name, v.trials))
 	}
 	if missesRecovery(w, v.trials[0].tree) && !slices.Contains(suspects, abnormal) {
-		status := "not enforced"
-		if mustRecover(w) {
-			status = "not confirmed"
-		}
-		v.notes = append(v.notes, status+": "+describe(abnormal, v.trials[:1]))
+		v.notes = append(v.notes, "not confirmed: "+describe(abnormal, v.trials[:1]))
 	}
 	return v
 }
@@ -85,7 +81,7 @@ func (j judge) isCleared(w workload, name outcome, results []pair) bool {
 
 func (j judge) fails(w workload, name outcome, p pair) bool {
 	if name == abnormal {
-		return mustRecover(w) && missesRecovery(w, p.tree)
+		return missesRecovery(w, p.tree)
 	}
 	base, tree := p.base[name], p.tree[name]
 	isIntended := slices.ContainsFunc(j.intended, func(c intendedChange) bool { return c.accepts(w, name, base, tree) })

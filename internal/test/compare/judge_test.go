@@ -64,7 +64,7 @@ func TestEveryMissedRecoveryIsPrinted(t *testing.T) {
 	for _, w := range defaultWorkloads() {
 		v := judge{base: collapsed, tree: collapsed}.row(w)
 		missed, failed, noted := w.fault != noFault, len(v.failures) > 0, len(v.notes) > 0
-		if failed != (missed && mustRecover(w)) || noted != (missed && !failed) {
+		if failed != missed || noted {
 			t.Errorf("%v: failures %q, notes %q", w, v.failures, v.notes)
 		}
 	}

@@ -17,9 +17,3 @@ func (w workload) recoveryLimit() time.Duration { return recoveryTTLs * w.ttl }
 func missesRecovery(w workload, o outcomes) bool {
 	return w.fault != noFault && w.load <= halfLoad && o[abnormal] > maxAbnormal
 }
-
-// mustRecover reports whether a miss fails the row. Other misses are only printed, because the library
-// is known to stay slow while one store hangs.
-func mustRecover(w workload) bool {
-	return w.fault != oneHung
-}
