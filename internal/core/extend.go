@@ -82,6 +82,7 @@ func (q *Quorum) onExtendResponse(now clock.Instant, i int, c call, a Response) 
 		}
 	case a.Outcome == Mismatch && mayMove && !q.cfg.Bugs.has(BugMismatchDropsVote):
 		// The store has reached another stage, but keeps the vote for the lease to use after it moves.
+		m.token = c.floor // a key-value store may notice the mismatch only after it has raised the vote
 	default:
 		m.vote = rejected
 		// A counter above the token means that the store has since granted the key to another owner.
