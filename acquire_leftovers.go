@@ -30,14 +30,17 @@ func (l *Lease) trackLeftovers(orphaned bool) {
 	l.leftovers = l.backend().leftovers.Update(l.leftovers, votes, orphaned)
 }
 
-// handOverLeftovers lets the backend retry the release of a lease that is done. The caller holds the driver's lock.
+// handOverLeftovers lets the backend retry the release of a lease that is done, if its votes block the lock.
+// The caller holds the driver's lock.
 func (l *Lease) handOverLeftovers() {
-	switch registry := l.backend().leftovers; {
-	case l.leftovers == nil:
-	case l.settings.op == "resume": // its data may be resumed again, and a later release would remove that holder's votes
-		l.leftovers = registry.Update(l.leftovers, core.Leftovers{}, true)
-	default:
+	if l.leftovers == nil {
+		return
+	}
+	resumed := l.settings.op == "resume" // its data may be resumed again, and a later release would remove that holder's votes
+	if registry := l.backend().leftovers; l.machine.LeftoversBlock() && !resumed {
 		registry.TakeOver(l.leftovers)
+	} else {
+		l.leftovers = registry.Update(l.leftovers, core.Leftovers{}, true)
 	}
 }
 

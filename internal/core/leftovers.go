@@ -43,6 +43,13 @@ func (l *Lease) Leftovers() Leftovers {
 	return left
 }
 
+// LeftoversBlock reports whether the stores that work and have no leftover vote of the lease lack a quorum.
+func (l *Lease) LeftoversBlock() bool {
+	q := &l.q
+	working := q.membersWhere(func(m *member) bool { return !m.outcome.failed() && m.outcome != Quarantined }) &^ q.unhealthy
+	return !q.cfg.Rule.Met(working &^ l.Leftovers().Stores)
+}
+
 // Request returns the release that removes the votes.
 func (l *Leftovers) Request() Request {
 	r := l.cfg.Request

@@ -102,7 +102,7 @@ func TestLockIsFreeSoonAfterAnOutageDuringItsRelease(t *testing.T) {
 	}
 }
 
-func TestVoteInOneStoreIsRemovedBecauseAnotherMayBeDown(t *testing.T) {
+func TestVoteInOneStoreIsRemovedWhileAnotherIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, down := storetest.Servers(3), storetest.Always(storetest.Fail(quorum.Undelivered(errDown)))
 		p, other := newLinkedProcess(t, servers, quorum.TTL(time.Minute)), newLinkedProcess(t, servers)
