@@ -442,6 +442,37 @@ func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
 	}
 }
 
+// A key-value store can apply a raise, and then notice that it serves another set.
+func TestVoteThatWasRaisedDespiteAMismatchIsRenewed(t *testing.T) {
+	const token, overtaken = 7, 2
+	l := core.NewLease(core.LeaseConfig{Config: config(3, 0), TTLLimit: leaseTTL})
+	l.Follow(core.PositionJoint)
+	tokens := []int64{token, token}
+	respond := func() {
+		for calls := l.Calls(); len(calls) > 0; calls = append(calls[1:], l.Calls()...) {
+			c, a := calls[0], core.Response{Outcome: core.Granted}
+			switch {
+			case c.Store == overtaken:
+				a = core.Response{Outcome: core.Contended, Token: token + 1}
+			case c.Req.Floor > tokens[c.Store]:
+				tokens[c.Store], a.Outcome = c.Req.Floor, core.Mismatch
+			default:
+				a.Token = tokens[c.Store]
+			}
+			l.OnResponse(0, c.Store, c.Seq, a)
+		}
+	}
+	l.Start(0)
+	respond()
+	for serial := range uint32(2) {
+		l.Extend(0, serial, leaseTTL)
+		respond()
+	}
+	if tokens[0] == token || l.Stage() != core.StageHeld {
+		t.Errorf("the votes have the tokens %v and the lease is at stage %d, want raised votes and a held lease", tokens, l.Stage())
+	}
+}
+
 // membersOf parses one word for each store: the sets that it serves (Old, Joint, New, or X for any
 // other), "-" for none, or "?" for no response. A final "r" means that it has the record.
 func membersOf(text string) (members []core.SetsResponse) {
