@@ -1,0 +1,132 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+func TestFailedReleaseOfAResumedLeaseIsNotAnotherOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := remoteServers(3)
+		p, other := newLinkedProcess(t, servers), newLinkedProcess(t, servers)
+		data, err := must(t, other.Locker, "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		resumed, err := p.Resume(t.Context(), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.releaseInOutage(t, resumed.Release, (*linkedProcess).refuse, 6*time.Second)
+		if _, err := p.TryAcquire(t.Context(), "k"); errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("nobody holds the lock, but the error is %v", err)
+		}
+	})
+}
+
+// Only one store is down at a time, as in a rolling restart.
+func TestLeftoverVoteThatBlocksOnlyLaterIsNotAnotherOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newLinkedProcess(t, storetest.Servers(3), quorum.TTL(time.Minute))
+		leaveVotes(t.Context(), t, p.Locker, p.links[:1])
+		time.Sleep(3 * time.Second)
+		p.links[1].Set(storetest.Always(storetest.Fail(quorum.Undelivered(errDown))))
+		if _, err := p.TryAcquire(t.Context(), "k"); errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("nobody holds the lock, but the error is %v", err)
+		}
+	})
+}
+
+func distantRoundTrip() storetest.Rule {
+	return storetest.Always(storetest.Latency(20*time.Millisecond), storetest.LateReply(20*time.Millisecond))
+}
+
+func TestWaitThatEndsJustAfterTheRemovalOfLeftoversIsNotContention(t *testing.T) {
+	for _, stores := range []int{1, 3} {
+		for wait := 50 * time.Millisecond; wait < 300*time.Millisecond; wait += 25 * time.Millisecond {
+			t.Run(fmt.Sprintf("%d stores/%v", stores, wait), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					p := newLinkedProcess(t, storetest.Servers(stores))
+					p.releaseInOutage(t, must(t, p.Locker, "k").Release, (*linkedProcess).refuse, 6*time.Second)
+					p.set(distantRoundTrip())
+					if _, err := p.Acquire(t.Context(), "k", quorum.Wait(wait)); errors.Is(err, quorum.ErrHeld) {
+						t.Errorf("nobody holds the lock, but the error is %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestReleaseLostInOneStoreDoesNotHideTheNextHolder(t *testing.T) {
+	for name, fault := range map[string]storetest.Rule{
+		"one is lost": storetest.On(storetest.Nth(storetest.VerbRelease, 1), storetest.Hang()),
+		"all fail":    storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Fail(nil)),
+	} {
+		for _, holder := range []string{"same client", "other client"} {
+			t.Run(name+"/"+holder, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					servers := storetest.Servers(3)
+					p := newLinkedProcess(t, servers)
+					next := p
+					if holder == "other client" {
+						next = newLinkedProcess(t, servers, quorum.Label("other"))
+					}
+					lease := must(t, p.Locker, "k")
+					time.Sleep(time.Second) // until every store has a vote
+					p.links[0].Set(fault, shortRoundTrip())
+					p.links[1].Set(storetest.Always(storetest.Latency(70 * time.Millisecond))) // in another region
+					if err := lease.Release(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					if _, err := next.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce)); err != nil {
+						t.Fatal(err)
+					}
+					begin := time.Now()
+					_, err := p.TryAcquire(t.Context(), "k")
+					if took := time.Since(begin); !errors.Is(err, quorum.ErrHeld) || took > 500*time.Millisecond {
+						t.Errorf("error after %v = %v, want ErrHeld without a delay", took, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestLeftoverVotesDoNotProlongWait(t *testing.T) {
+	const wait, allowed = 100 * time.Millisecond, 400 * time.Millisecond
+	for _, call := range []string{"Slots", "AcquireAll"} {
+		t.Run(call, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newLinkedProcess(t, storetest.Servers(1))
+				slots, _ := p.Slots("k", 1) // the arguments are valid
+				acquire := func() (interface{ Release(context.Context) error }, error) {
+					if call == "Slots" {
+						return slots.Acquire(t.Context(), quorum.Wait(wait))
+					}
+					return p.AcquireAll(t.Context(), []string{"a", "k"}, quorum.Wait(wait))
+				}
+				first, err := acquire()
+				if err != nil {
+					t.Fatal(err)
+				}
+				stuck := func(c storetest.Call) bool { return c.Verb == storetest.VerbRelease && c.Request.Key != "a" }
+				p.set(storetest.On(stuck, storetest.Fail(nil)))
+				defer p.set()
+				_ = first.Release(t.Context()) // it fails
+				begin := time.Now()
+				_, err = acquire()
+				if took := time.Since(begin); took > allowed {
+					t.Errorf("a call with Wait(%v) returned after %v: %v", wait, took, err)
+				}
+			})
+		})
+	}
+}
