@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/leftovers"
@@ -37,10 +39,15 @@ func (l *Lease) handOverLeftovers() {
 		return
 	}
 	resumed := l.settings.op == "resume" // its data may be resumed again, and a later release would remove that holder's votes
-	if registry := l.backend().leftovers; l.machine.LeftoversBlock() && !resumed {
-		registry.TakeOver(l.leftovers)
-	} else {
+	switch registry, blocks := l.backend().leftovers, l.machine.LeftoversBlock(); {
+	case resumed && blocks:
+		registry.Freeze(l.leftovers)
+	case resumed:
 		l.leftovers = registry.Update(l.leftovers, core.Leftovers{}, true)
+	case blocks:
+		registry.TakeOver(l.leftovers)
+	default:
+		registry.Remember(l.leftovers)
 	}
 }
 
@@ -55,6 +62,9 @@ type blockage struct {
 func (l *Lease) blockedBy(stores core.Mask) blockage {
 	q := l.machine.Quorum()
 	b := blockage{own: q.Contended() & stores, usable: q.Unrefused() | q.Contended()&stores}
+	if otherHolder := q.Contended() != b.own; otherHolder { // it probably has the stores that have not responded
+		b.usable &= b.own | ^q.Unheard()
+	}
 	if b.own == 0 || !l.backend().set.shape.Rule.Met(b.usable) {
 		return blockage{}
 	}
@@ -72,17 +82,44 @@ func (l *Lease) singleAttemptBlockage() blockage {
 	return l.blockedBy(p.orphaned | registry.Pending(l.Key(), mark).All)
 }
 
-// excuseWaiter corrects the ErrHeld of a wait that has ended while the Locker's own votes ruled out a quorum.
-func (l *Lease) excuseWaiter(e *OpError, end core.End) {
+// obstruction records that the Locker's own votes have ruled out a waiter's quorum.
+type obstruction struct {
+	stores core.Mask     // empty if they have not
+	failed bool          // their release has failed, and is not merely slow
+	until  clock.Instant // by when the waiter has a newer result if the votes are removed at once
+}
+
+// removalRoundTrips covers a repeated release, a poll of the queue, an attempt and its confirmation.
+const removalRoundTrips = 4
+
+// noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes.
+// The caller holds the driver's lock.
+func (l *Lease) noteObstruction(now clock.Instant) {
 	b := l.backend()
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
 	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
-	switch blocked := l.blockedBy(stuck); {
-	case blocked.own == 0 || b.set.shape.Rule.Met(blocked.usable&^stuck):
-	case end == core.EndCancelled && blocked.own&failed == 0: // a cancellation is not an outage
+	blocked := l.blockedBy(stuck)
+	if blocked.own == 0 || b.set.shape.Rule.Met(blocked.usable&^stuck) {
+		return
+	}
+	var roundTrip time.Duration
+	for i := range b.set.members {
+		if blocked.own.Has(i) {
+			roundTrip = max(roundTrip, l.machine.Quorum().View(i).Took)
+		}
+	}
+	l.pending.obstruction = obstruction{blocked.own, blocked.own&failed != 0, now.Add(removalRoundTrips*roundTrip + l.settings.backoffMin)}
+}
+
+// excuseWaiter corrects the ErrHeld of a wait that has ended during an obstruction or just after it.
+func (l *Lease) excuseWaiter(now clock.Instant, e *OpError, end core.End) {
+	l.noteObstruction(now)
+	switch o := l.pending.obstruction; {
+	case o.stores == 0 || now > o.until:
+	case end == core.EndCancelled && !o.failed: // a cancellation is not an outage
 		e.reasons = e.reasons[1:]
 	default:
-		b.blameLeftovers(e, blocked.own)
+		l.backend().blameLeftovers(e, o.stores)
 	}
 }
 
@@ -111,6 +148,9 @@ func (a *acquisition) awaitReleases() bool {
 	remaining, limit := blocked.own, b.callLimit(a.settings)
 	if a.settings.leftoverWait > 0 {
 		limit = min(limit, a.settings.leftoverWait)
+	}
+	if b.leftovers.Pending(a.key, a.pending.mark).Frozen&blocked.own != 0 {
+		limit = 0 // nothing will remove that vote
 	}
 	removed := b.leftovers.Await(a.ctx, leftovers.Wait{
 		Key: a.key, Mark: a.pending.mark, Stores: blocked.usable, Abort: a.locker.leases.Closing,

@@ -66,6 +66,9 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 	defer context.AfterFunc(g.ctx, stop)() // ends immediately
 	wait, try := c.step(), c.step()
 	try.wait = 0
+	if wait.wait != 0 {
+		try.leftoverWait = time.Millisecond // a wait follows if the attempt fails
+	}
 	try.leaseConfig = c.locker.backend().newLeaseConfig(try)
 	err := multilock.Acquirer[Lease]{
 		Wait: func(ctx context.Context, key string) (*Lease, error) {

@@ -39,6 +39,9 @@ type Registry struct {
 	changed map[string]chan struct{} // by key; closed when one of its votes is removed
 	spare   []*Release               // reused, so that an ordinary release allocates nothing
 	closed  bool
+
+	remembered []*Release
+	sweeper    *time.Timer // not nil while a release is remembered
 }
 
 const maxSpare = 128
@@ -54,11 +57,23 @@ type Release struct {
 	votes     core.Leftovers
 	links     []link // by store
 	mark      Mark
-	expiry    time.Time // set once the Registry has taken over
+	expiry    time.Time // set once its lease has given up
 	hurried   core.Mask // the stores to which Hurry has a request in flight
+	frozen    bool      // see [Registry.Freeze]
 	orphaned  bool      // see [Registry.Update]
 	hadFailed bool      // the Registry's requests may refer to it, so it is not reused
 }
+
+// abandon records that the lease has given up, and keeps the release for d.
+func (r *Release) abandon(d time.Duration) {
+	r.expiry = time.Now().Add(d)
+	r.votes.Failed, r.hadFailed = r.votes.Stores, true
+}
+
+func (r *Release) isAbandoned() bool { return !r.expiry.IsZero() }
+
+// voteLifetime allows for Consul, which can take twice the TTL to expire a vote.
+func voteLifetime(r *Release) time.Duration { return 2 * r.votes.TTL }
 
 type link struct{ previous, next *Release }
 
@@ -166,6 +181,7 @@ type Pending struct {
 	All      core.Mask
 	Orphaned core.Mask // see [Registry.Update]
 	Failed   core.Mask // the release has failed or timed out there
+	Frozen   core.Mask // see [Registry.Freeze]
 }
 
 // Pending returns the state of the releases of key up to mark.
@@ -185,6 +201,9 @@ func (g *Registry) pending(key string, mark Mark) (p Pending) {
 			continue
 		}
 		p.All = p.All.With(i)
+		if r.frozen {
+			p.Frozen = p.Frozen.With(i)
+		}
 		if r.orphaned {
 			p.Orphaned = p.Orphaned.With(i)
 		}

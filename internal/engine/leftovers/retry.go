@@ -36,11 +36,10 @@ type retries struct {
 func (g *Registry) TakeOver(r *Release) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !r.expiry.IsZero() {
+	if r.isAbandoned() {
 		return
 	}
-	r.expiry = time.Now().Add(2 * r.votes.TTL) // Consul can take twice the TTL
-	r.votes.Failed, r.hadFailed = r.votes.Stores, true
+	r.abandon(voteLifetime(r))
 	for i := range g.stores {
 		if r.votes.Stores.Has(i) {
 			g.enqueue(r, i)
@@ -142,7 +141,7 @@ func (g *Registry) sendUrgent(i int) {
 func (g *Registry) nextToHurry(key string, i int) *Release {
 	oldest := g.stores[i].oldest[key]
 	for r := oldest; r != nil; r = r.links[i].next {
-		if r.votes.Failed.Has(i) && !r.hurried.Has(i) {
+		if r.votes.Failed.Has(i) && !r.hurried.Has(i) && !r.frozen {
 			return r
 		}
 		if r.links[i].next == oldest {
@@ -198,6 +197,9 @@ func (g *Registry) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = true
+	if g.sweeper != nil {
+		g.sweeper.Stop()
+	}
 	for i := range g.stores {
 		s := &g.stores[i]
 		if s.paused != nil {

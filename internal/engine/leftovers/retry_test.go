@@ -163,6 +163,19 @@ func TestReleaseThatHasNotFailedIsNotDuplicated(t *testing.T) {
 	})
 }
 
+func TestRememberedReleasesAreBoundedAndNotSent(t *testing.T) {
+	inBed(t, func(t *testing.T, b *bed) {
+		for range maxRemembered + 1 {
+			b.registry.Remember(b.registry.Update(nil, b.template, true))
+		}
+		b.wantListed(t, maxRemembered)
+		if requests, _ := b.traffic(2*ttl + 2*sweepInterval); requests > 0 {
+			t.Errorf("%d requests were sent", requests)
+		}
+		b.wantListed(t, 0)
+	})
+}
+
 func TestCloseStopsTheRetries(t *testing.T) {
 	inBed(t, func(t *testing.T, b *bed) {
 		b.abandon(10)

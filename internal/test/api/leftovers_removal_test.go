@@ -228,7 +228,11 @@ func TestAbandonedReleaseDoesNotEndALeaseThatWasResumedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		if _, err := p.TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
+		if _, err := p.TryAcquire(t.Context(), "k"); err == nil {
+			t.Fatal("the lock has two holders")
+		}
+		time.Sleep(time.Second)
+		if _, err := other.TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
 			t.Errorf("error = %v, want ErrHeld", err)
 		}
 	})
