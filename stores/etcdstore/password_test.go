@@ -202,3 +202,31 @@ func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T
 		t.Errorf("the renewal of a revoked lease = %v, want %v", err, rpctypes.ErrLeaseNotFound)
 	}
 }
+
+func TestBusyClientWithPasswordReusesAStream(t *testing.T) {
+	t.Parallel()
+	var unary atomic.Int32
+	count := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName {
+			unary.Add(1)
+		}
+		return next(ctx, method, req, reply, cc, opts...)
+	}
+	server := newPasswordServer(t)
+	c := workerClient(t, server.Addr, grpc.WithChainUnaryInterceptor(count))
+	s := store(t, c)
+	lease, err := c.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	renew := func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
+	for range 10 {
+		server.burst(t, "renewals", 1, renew)
+	}
+	unary.Store(0)
+	if err := renew(0); err != nil || unary.Load() != 0 {
+		t.Errorf("a further renewal = %v with %d unary calls, want it to use a stream", err, unary.Load())
+	}
+	server.setPassword(t, password)
+	server.burst(t, "renewals with an expired token", fewLogins, renew)
+}
