@@ -26,6 +26,7 @@ type Lane[Q, R any] struct {
 	ready   time.Time           // nothing is sent until then
 	settled bool                // ready includes settleTime for the next batch
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
+	claims  int                 // on the second connection; see ClaimSecond
 	fastest time.Duration       // unlike an average, not raised by blocked requests
 	timer   *time.Timer         // runs while the queue is not empty
 }
@@ -58,6 +59,25 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		<-c.done // Send has ctx, and its error says whether the request was delivered
 	}
 	return c.Response, c.Err
+}
+
+// ClaimSecond reserves the second connection for a request outside the lane, until done is called. If
+// two batches are in flight, it first waits for one to end or stall.
+func (l *Lane[Q, R]) ClaimSecond(ctx context.Context) (done func()) {
+	var active []*laneFlight[Q, R]
+	l.update(func() {
+		l.claims++
+		active = slices.Clone(l.active)
+	})
+	if len(active) > 1 {
+		select {
+		case <-active[0].calls[0].done:
+		case <-active[1].calls[0].done:
+		case <-time.After(Stalled(l.Timeout) - time.Since(active[0].began)):
+		case <-ctx.Done():
+		}
+	}
+	return func() { l.update(func() { l.claims-- }) }
 }
 
 // abandon removes c from the queue, or cancels its batch if no other caller waits for it.
@@ -105,7 +125,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		return 0
 	case age < overdue:
 		return overdue - age
-	case len(l.active) > 1 || !l.HasSpare():
+	case len(l.active) > 1 || l.claims > 0 || !l.HasSpare():
 	case !l.settled:
 		l.ready, l.settled = time.Now().Add(settleTime), true
 		return 0

@@ -3,6 +3,7 @@ package batch_test
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,6 +50,39 @@ func TestLaneLetsRequestsPassABlockedOne(t *testing.T) {
 			_, err := lane.Do(ctx, "last", "last")
 			if wait := time.Since(began) - roundTrip; err != nil || wait != test.wait {
 				t.Errorf("%s: Do = %v after a wait of %v, want %v", name, err, wait, test.wait)
+			}
+		})
+	}
+}
+
+func TestLaneSharesItsSecondConnection(t *testing.T) {
+	const ms, timeout, outsideTakes = time.Millisecond, time.Second, 50 * time.Millisecond
+	for name, test := range map[string]struct {
+		batches    []time.Duration // start 20 ms apart
+		wait, next time.Duration   // until the claim succeeds, and until the next batch has been sent
+	}{
+		"idle":                {},
+		"one blocked batch":   {batches: []time.Duration{timeout}, next: outsideTakes + 5*ms},
+		"a slow second batch": {batches: []time.Duration{timeout, 30 * ms}, wait: 15 * ms, next: outsideTakes + 20*ms},
+		"two blocked batches": {batches: []time.Duration{timeout, 2 * timeout}, wait: timeout/4 - 40*ms, next: timeout/4 - 15*ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			lane := &batch.Lane[time.Duration, struct{}]{
+				MaxSize: 1, Timeout: timeout, HasSpare: func() bool { return true },
+				Send: func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) { time.Sleep(calls[0].Request) },
+			}
+			var requests sync.WaitGroup
+			defer requests.Wait()
+			for _, takes := range test.batches {
+				requests.Go(func() { _, _ = lane.Do(t.Context(), takes.String(), takes) })
+				time.Sleep(20 * ms)
+			}
+			began := time.Now()
+			time.AfterFunc(outsideTakes, lane.ClaimSecond(t.Context()))
+			wait := time.Since(began)
+			_, _ = lane.Do(t.Context(), "next", 0)
+			if next := time.Since(began); wait != test.wait || next != test.next {
+				t.Errorf("%s: claimed after %v and sent the next batch after %v, want %v and %v", name, wait, next, test.wait, test.next)
 			}
 		})
 	}

@@ -20,14 +20,19 @@ func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
 	return batch.OriginOf(ctx).Caller
 }
 
-// sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
-func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
-	lane := batch.For(caller, s, func() *batch.Lane[*operation, reply] {
+// laneOf returns the caller's lane, which takes its timing from the first request.
+func (s *Store) laneOf(ctx context.Context, caller *batch.Caller, o *operation) *batch.Lane[*operation, reply] {
+	return batch.For(caller, s, func() *batch.Lane[*operation, reply] {
 		return &batch.Lane[*operation, reply]{
 			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch,
 			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare,
 		}
 	})
+}
+
+// sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
+func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
+	lane := s.laneOf(ctx, caller, o)
 	for {
 		a, err := lane.Do(ctx, o.Key, o)
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {

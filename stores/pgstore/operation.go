@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
@@ -61,6 +62,9 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 		if err := s.checkDiskSpace(ctx, &o.Request); err != nil {
 			return quorum.Grant{}, err
 		}
+	}
+	if caller := batch.OriginOf(ctx).Alongside; caller != nil {
+		defer s.laneOf(ctx, caller, o).ClaimSecond(ctx)()
 	}
 	a, err := reply{}, errNotBatched
 	switch caller := s.callerOf(ctx, o); {
