@@ -16,6 +16,9 @@ import (
 const (
 	pauseMin = 2 * time.Millisecond // between two polls of a silent store
 	ageTrust = 4                    // the factor by which holderAge may exceed the hold that the waiter has observed
+
+	// The first waiter of an advancing queue polls every busyPause, or busyPolls times in a longer hold.
+	busyPause, busyPolls = 500 * time.Millisecond, 12
 )
 
 // queuePace measures how fast the queue of a silent store advances.
@@ -49,6 +52,9 @@ func (l *Lease) paceQueue(now clock.Instant, p *queuePlace, a Response) time.Dur
 	pace.known, pace.counter, pace.claim = true, a.Token, 0
 	pause := max(hold/2, l.roundTrip(), pauseMin) * time.Duration(1+a.Rank)
 	if a.Rank == 0 {
+		if pace.step > 0 { // the key is in demand, and stays unused from its release until the next poll
+			pause = min(pause, max(busyPause, hold/busyPolls, l.roundTrip()))
+		}
 		// With a shorter turn, the waiters behind could overtake this one at every release.
 		pace.claim = min(min(2*pause, aheadCheck)+l.claim()/2, l.cfg.Request.TTL)
 	}

@@ -156,6 +156,23 @@ func TestSemaphoreBehindAPooler(t *testing.T) {
 	}
 }
 
+func TestBusyLockBehindAPoolerIsRarelyUnused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var busy atomic.Int64
+		took := newPoolerServer().runPooled(t, 8, func(i int, locks *quorum.Locker) {
+			holds := rand.New(rand.NewPCG(uint64(i+1), 0))
+			for range 15 {
+				hold := 2*time.Second + time.Duration(holds.Int64N(int64(time.Second)))
+				timedLock()(t, locks, hold)
+				busy.Add(int64(hold))
+			}
+		})
+		if percent := 100 * busy.Load() / int64(took); percent < 88 {
+			t.Errorf("the lock was held %d%% of the time, want at least 88%%", percent)
+		}
+	})
+}
+
 func TestFirstWaitBehindAPoolerIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		newPoolerServer().runPooled(t, 2, func(_ int, locks *quorum.Locker) {
