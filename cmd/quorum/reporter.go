@@ -6,12 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/term"
+
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
@@ -23,6 +27,8 @@ type reporter struct {
 	slots   int               // the size of the semaphore that the subcommand acquires, or 0
 	waiting chan quorum.Event // the latest event about waiting, for reportWaiting
 	printed sync.Map          // messages already printed, to suppress duplicates
+	// interactive means that standard error is a terminal.
+	interactive bool
 	// renewalFailed is when a failed renewal was last reported, in Unix
 	// nanoseconds. It is 0 after a renewal that succeeded.
 	renewalFailed atomic.Int64
@@ -30,8 +36,11 @@ type reporter struct {
 }
 
 func newReporter(stderr io.Writer) *reporter {
-	return &reporter{stderr: stderr, waiting: make(chan quorum.Event, 1)}
+	return &reporter{stderr: stderr, interactive: onTerminal(), waiting: make(chan quorum.Event, 1)}
 }
+
+// onTerminal reports whether standard error is a terminal.
+func onTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
 // observe is the observer of the Locker.
 func (r *reporter) observe(e quorum.Event) {
@@ -61,6 +70,9 @@ func (r *reporter) observe(e quorum.Event) {
 	case quorum.EventStoreFailed:
 		r.record(e.Store, e.Err)
 	case quorum.EventTwin, quorum.EventAdvice:
+		if fmt.Sprint(e.Err) == request.PoolerAdvice && (r.silent || !r.interactive) {
+			return // cron would send mail for every job; doctor shows the same advice
+		}
 		if e.Store == "" {
 			r.once("warning: %v", e.Err)
 			return

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 func TestFailedRenewalReportsAreRateLimited(t *testing.T) {
@@ -81,5 +82,18 @@ func TestWaitersReportTheirQueuePosition(t *testing.T) {
 	hold(t, set, "held")
 	for _, position := range []string{"1", "2"} {
 		begin(t, set, "run", "held", "--", "true").awaitStderr("queue position " + position)
+	}
+}
+
+// Every job behind a pooler would otherwise make cron send mail.
+func TestPoolerAdviceIsPrintedOnlyOnATerminal(t *testing.T) {
+	for _, interactive := range []bool{false, true} {
+		var out strings.Builder
+		r := newReporter(&out)
+		r.interactive = interactive
+		r.observe(quorum.Event{Kind: quorum.EventAdvice, Store: "a", Err: errors.New(request.PoolerAdvice)})
+		if printed := out.Len() > 0; printed != interactive {
+			t.Errorf("on a terminal: %v; output: %q", interactive, &out)
+		}
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
@@ -121,9 +120,6 @@ func (r *runFlags) expectsConflict() bool { return r.quiet || (r.conflictCode ==
 func (r *runFlags) shouldReportMissedTick(ctx context.Context, s *session, key string) bool {
 	return r.once != "" && !r.expectsConflict() && !s.handledElsewhere(ctx, key, r.once)
 }
-
-// onTerminal reports whether standard error is a terminal.
-func onTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
 
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, holder *job.Holder, signals <-chan os.Signal) error {
 	var once *onceLock // set even if a signal discards the lock

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // This file finds out whether notifications arrive. Every LISTEN connection begins with a test
@@ -28,8 +30,7 @@ const (
 // errNotDelivered means that LISTEN succeeded but no notification arrived.
 var errNotDelivered = errors.New(notDeliveredAdvice)
 
-const notDeliveredAdvice = "notifications do not arrive, which is typical of a pooler in transaction mode, so waiters poll; " +
-	"for prompt and fair waiting, give the server's direct address with listen=host:port in the DSN, or with ListenOn"
+const notDeliveredAdvice = request.PoolerAdvice
 
 // delivery holds the results of the tests. Only the listener changes it.
 type delivery struct {
