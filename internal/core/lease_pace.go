@@ -18,7 +18,7 @@ const (
 	ageTrust = 4                    // the factor by which holderAge may exceed the hold that the waiter has observed
 
 	// The first waiter of an advancing queue polls every busyPause, or busyPolls times in a longer hold.
-	busyPause, busyPolls = 500 * time.Millisecond, 12
+	busyPause, busyPolls = 250 * time.Millisecond, 24
 )
 
 // queuePace measures how fast the queue of a silent store advances.
