@@ -92,8 +92,8 @@ type obstruction struct {
 // removalRoundTrips covers a repeated release, a poll of the queue, an attempt and its confirmation.
 const removalRoundTrips = 4
 
-// noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes.
-// The caller holds the driver's lock.
+// noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes,
+// and then hurries their removal from every store that it may need. The caller holds the driver's lock.
 func (l *Lease) noteObstruction(now clock.Instant) {
 	b := l.backend()
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
@@ -102,6 +102,7 @@ func (l *Lease) noteObstruction(now clock.Instant) {
 	if blocked.own == 0 || b.set.shape.Rule.Met(blocked.usable&^stuck) {
 		return
 	}
+	b.leftovers.Hurry(l.Key(), blocked.usable)
 	var roundTrip time.Duration
 	for i := range b.set.members {
 		if blocked.own.Has(i) {
@@ -153,7 +154,7 @@ func (a *acquisition) awaitReleases() bool {
 		limit = 0 // nothing will remove that vote
 	}
 	removed := b.leftovers.Await(a.ctx, leftovers.Wait{
-		Key: a.key, Mark: a.pending.mark, Stores: blocked.usable, Abort: a.locker.leases.Closing,
+		Key: a.key, Mark: a.pending.mark, Stores: blocked.own, Abort: a.locker.leases.Closing,
 		Limit: limit - a.settings.clock.Now().Sub(a.blockedAt),
 		Enough: func(pending core.Mask) bool {
 			remaining = blocked.own & pending
