@@ -1,0 +1,115 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// The stores apply the release, and only their responses are lost.
+func TestUnacknowledgedReleaseOfAResumedLeaseDoesNotHideLaterHolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, ttl := remoteServers(3), quorum.TTL(time.Minute)
+		p, other := newLinkedProcess(t, servers, ttl), newLinkedProcess(t, servers, ttl, quorum.Label("other"))
+		data, err := must(t, other.Locker, "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		resumed, err := p.Resume(t.Context(), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dropReplies := func(p *linkedProcess) { p.set(storetest.Always(storetest.DropReply(nil))) }
+		p.releaseInOutage(t, resumed.Release, dropReplies, 6*time.Second)
+		own := must(t, p.Locker, "k")
+		time.Sleep(time.Second) // until every store has a vote
+		if err := own.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		must(t, other.Locker, "k")
+		time.Sleep(45 * time.Second)
+		for _, wait := range []time.Duration{0, time.Second} {
+			if _, err := p.Acquire(t.Context(), "k", quorum.Wait(wait)); !errors.Is(err, quorum.ErrHeld) {
+				t.Errorf("error with Wait(%v) = %v, want ErrHeld", wait, err)
+			}
+		}
+	})
+}
+
+func TestCanceledCallDoesNotTurnTheNextWaitIntoAnOutage(t *testing.T) {
+	for _, stores := range []int{1, 3, 5} {
+		for _, wait := range []time.Duration{350 * time.Millisecond, 450 * time.Millisecond} {
+			t.Run(fmt.Sprintf("%d stores/%v", stores, wait), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					servers := storetest.Servers(stores)
+					p, other := newLinkedProcess(t, servers, quorum.AskOrder(quorum.AllAtOnce)), newLinkedProcess(t, servers, quorum.Label("other"))
+					must(t, p.Locker, "warm-up")
+					must(t, other.Locker, "k")
+					time.Sleep(time.Second) // until every store has a vote
+					p.set(storetest.Always(storetest.LateReply(240 * time.Millisecond)))
+					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+					defer cancel()
+					_, _ = p.TryAcquire(ctx, "k") // it is canceled
+					p.set(storetest.Always(storetest.LateReply(120 * time.Millisecond)))
+					if _, err := p.Acquire(t.Context(), "k", quorum.Wait(wait)); !errors.Is(err, quorum.ErrHeld) {
+						t.Errorf("error = %v, want ErrHeld", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// The waiter's earlier votes expire during the outage.
+func TestWaitReportsTheHolderOnceTheReleaseIsAcknowledged(t *testing.T) {
+	for _, stores := range []int{1, 3} {
+		t.Run(fmt.Sprintf("%d stores", stores), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				servers := storetest.Servers(stores)
+				p, other := newLinkedProcess(t, servers, quorum.TTL(10*time.Second)), newLinkedProcess(t, servers, quorum.Label("other"))
+				p.releaseInOutage(t, must(t, p.Locker, "k").Release, (*linkedProcess).refuse, 12*time.Second)
+				must(t, other.Locker, "k")
+				_, err := p.Acquire(t.Context(), "k", quorum.Wait(time.Second), quorum.Backoff(time.Second, time.Second))
+				if !errors.Is(err, quorum.ErrHeld) {
+					t.Errorf("error = %v, want ErrHeld", err)
+				}
+			})
+		})
+	}
+}
+
+// One store has missed the release of another client, and the others have the votes of a canceled call.
+func TestStaleVoteOfAnotherClientInOneStoreIsNotAHolder(t *testing.T) {
+	for stale := range 3 {
+		t.Run(fmt.Sprintf("store %d", stale), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				servers, all := storetest.Servers(3), quorum.AskOrder(quorum.AllAtOnce)
+				p, other := newLinkedProcess(t, servers, all), newLinkedProcess(t, servers, all, quorum.Label("other"))
+				must(t, p.Locker, "warm-up")
+				lease := must(t, other.Locker, "k")
+				time.Sleep(time.Second) // until every store has a vote
+				other.links[stale].Set(storetest.Always(storetest.Fail(nil)))
+				if err := lease.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				p.set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Latency(250*time.Millisecond)), distantRoundTrip())
+				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
+				defer cancel()
+				if _, err := p.TryAcquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
+					t.Fatalf("the canceled call returned %v", err)
+				}
+				p.set()
+				p.links[(stale+1)%3].Set(distantRoundTrip())
+				if _, err := p.TryAcquire(t.Context(), "k"); errors.Is(err, quorum.ErrHeld) {
+					t.Errorf("nobody holds the lock, but the error is %v", err)
+				}
+			})
+		})
+	}
+}
