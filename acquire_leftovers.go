@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -51,6 +52,21 @@ func (l *Lease) handOverLeftovers() {
 	}
 }
 
+// forgetSupersededVotes passes on what the lease's rejections show about votes that the Locker must not
+// release. The caller holds the driver's lock.
+func (l *Lease) forgetSupersededVotes() {
+	registry := l.backend().leftovers
+	frozen := registry.Pending(l.Key(), registry.Mark()).Frozen
+	for i := range l.backend().set.members {
+		if !frozen.Has(i) {
+			continue
+		}
+		if refused := (*RefusedError)(nil); errors.As(l.d.Last(i).Err, &refused) {
+			registry.Supersede(l.Key(), i, refused.Counter)
+		}
+	}
+}
+
 // blockage describes a rejection that the Locker's own votes may have caused.
 type blockage struct {
 	own    core.Mask // the rejecting stores that may have had such a vote; empty if the rejection has another cause
@@ -63,7 +79,7 @@ func (l *Lease) blockedBy(stores core.Mask) blockage {
 	q := l.machine.Quorum()
 	b := blockage{own: q.Contended() & stores, usable: q.Unrefused() | q.Contended()&stores}
 	if otherHolder := q.Contended() != b.own; otherHolder { // it probably has the stores that have not responded
-		b.usable &= b.own | ^q.Unheard()
+		b.usable &= stores | ^q.Unheard()
 	}
 	if b.own == 0 || !l.backend().set.shape.Rule.Met(b.usable) {
 		return blockage{}
@@ -75,6 +91,7 @@ func (l *Lease) blockedBy(stores core.Mask) blockage {
 // release can overtake the rejection, so the releases that were pending at the start count too.
 func (l *Lease) singleAttemptBlockage() blockage {
 	p, registry := l.pending, l.backend().leftovers
+	l.forgetSupersededVotes()
 	mark := p.mark
 	if !p.awaitedReleases {
 		mark = registry.Mark()
@@ -90,11 +107,12 @@ type obstruction struct {
 }
 
 // removalRoundTrips covers a repeated release, a poll of the queue, an attempt and its confirmation.
-const removalRoundTrips = 4
+const removalRoundTrips, removalSlack = 4, 10 * time.Millisecond
 
 // noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes,
 // and then hurries their removal from every store that it may need. The caller holds the driver's lock.
 func (l *Lease) noteObstruction(now clock.Instant) {
+	l.forgetSupersededVotes()
 	b := l.backend()
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
 	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
@@ -109,11 +127,14 @@ func (l *Lease) noteObstruction(now clock.Instant) {
 			roundTrip = max(roundTrip, l.machine.Quorum().View(i).Took)
 		}
 	}
-	l.pending.obstruction = obstruction{blocked.own, blocked.own&failed != 0, now.Add(removalRoundTrips*roundTrip + l.settings.backoffMin)}
+	l.pending.obstruction = obstruction{blocked.own, blocked.own&failed != 0, now.Add(removalRoundTrips*roundTrip + removalSlack)}
 }
 
 // excuseWaiter corrects the ErrHeld of a wait that has ended during an obstruction or just after it.
 func (l *Lease) excuseWaiter(now clock.Instant, e *OpError, end core.End) {
+	if !l.pending.obstruction.failed { // without a fault, only a rollback that is still pending counts
+		l.pending.obstruction = obstruction{}
+	}
 	l.noteObstruction(now)
 	switch o := l.pending.obstruction; {
 	case o.stores == 0 || now > o.until:

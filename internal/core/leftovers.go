@@ -7,6 +7,7 @@ import "time"
 type Leftovers struct {
 	Key    string
 	TTL    time.Duration // the longest that a store may have granted
+	Token  int64         // of the votes, if the lease was held
 	Stores Mask          // the stores that may still have a vote
 	Failed Mask          // those of them in which the release has failed or timed out
 	Lost   bool          // the votes belong to an attempt that has lost to another owner
@@ -26,6 +27,7 @@ func (l *Lease) Leftovers() Leftovers {
 		return Leftovers{}
 	}
 	left := Leftovers{Key: q.identity.Key, TTL: max(q.ttl, q.round.ttl), mode: q.mode, owner: Owner{q.identity.ID, q.attempt}, cfg: q.cfg}
+	left.Token = q.maxToken
 	left.Lost = rollsBack && l.end == EndDecided && l.lastFailure == FailureHeld
 	for i := range q.members {
 		m := &q.members[i]

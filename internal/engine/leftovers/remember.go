@@ -3,6 +3,8 @@ package leftovers
 import (
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // This file keeps the releases that are not retried in the background, so that an attempt still
@@ -20,13 +22,23 @@ func (g *Registry) Remember(r *Release) {
 	g.remember(r, voteLifetime(r))
 }
 
-// Freeze keeps a release that must not be repeated. Nothing shows when its votes end, and other holders
-// are mistaken for them, so it is kept for only one TTL.
+// Freeze keeps a release that must not be repeated. No acknowledgement will show when its votes end, so
+// it is kept for only one TTL, or until [Registry.Supersede].
 func (g *Registry) Freeze(r *Release) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r.frozen = true
 	g.remember(r, r.votes.TTL)
+}
+
+// Supersede forgets the frozen votes of key in a store whose counter shows that it has admitted a later holder.
+func (g *Registry) Supersede(key string, store int, counter int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	oldest := g.stores[store].oldest
+	for r := oldest[key]; r != nil && r.frozen && r.votes.Token < counter; r = oldest[key] {
+		g.remove(r, core.Mask(0).With(store))
+	}
 }
 
 func (g *Registry) remember(r *Release, d time.Duration) {
