@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261229233144-3c24d38528d9
+	github.com/quorumlock/quorum v0.0.0-20261230030835-733b95c92d95
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261229233144-3c24d38528d9
+	github.com/quorumlock/quorum v0.0.0-20261230030835-733b95c92d95
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
