@@ -45,7 +45,7 @@ func (l *Lease) handOverLeftovers() {
 		registry.Freeze(l.leftovers)
 	case resumed:
 		l.leftovers = registry.Update(l.leftovers, core.Leftovers{}, true)
-	case blocks:
+	case blocks && !l.locker.isClosed():
 		registry.TakeOver(l.leftovers)
 	default:
 		registry.Remember(l.leftovers)

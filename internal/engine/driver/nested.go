@@ -39,6 +39,9 @@ func Forward(ctx context.Context, verb core.Verb, quorum core.Config, c Config, 
 	r, q := quorum.Request, core.NewQuorum(quorum)
 	call := &nestedCall{verb: verb, machine: q, responses: make([]core.Response, c.Stores), done: make(chan struct{})}
 	c.OnResponse = func(i int, a core.Response) { call.responses[i] = a }
+	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
+		c.Transport = abortableTransport{c.Transport, abort}
+	}
 	d := New(ctx, q, call, &c)
 	d.Do(func(now clock.Instant) {
 		switch verb {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/driver"
 )
 
 // This file repeats the releases that have failed. The backoff belongs to the store and not to a
@@ -168,7 +169,7 @@ func (g *Registry) send(r *Release, i int, finish func(r *Release, i int, acknow
 	call.Go(func() { // exits when the store has responded or timed out
 		ctx, cancel := context.WithTimeout(ctx, request.Limit)
 		defer cancel()
-		reply := g.config.Transport.Send(ctx, i, &request)
+		reply := g.config.Transport.Send(driver.Abortable(ctx), i, &request)
 		a := reply.Response
 		acknowledged := a.Outcome == core.Granted || a.Outcome == core.NotHeld || a.QuorumReleased
 		g.mu.Lock()

@@ -237,3 +237,24 @@ func TestAbandonedReleaseDoesNotEndALeaseThatWasResumedAgain(t *testing.T) {
 		}
 	})
 }
+
+// synctest fails the test if a request to an inner store is still running at its end.
+func TestCloseEndsTheRetriesInNestedSets(t *testing.T) {
+	for outage := 6 * time.Second; outage < 8*time.Second; outage += 100 * time.Millisecond {
+		inNestedBubble(t, func(t *testing.T, b *bed) {
+			locks := b.locker()
+			lease := must(t, locks, "k")
+			b.settle()
+			for _, s := range b.spoil {
+				s.Set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Latency(time.Minute)))
+			}
+			if err := lease.Release(t.Context()); !errors.Is(err, quorum.ErrNoQuorum) {
+				t.Errorf("Release = %v, want ErrNoQuorum", err)
+			}
+			time.Sleep(outage)
+			if err := locks.Close(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

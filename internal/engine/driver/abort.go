@@ -1,0 +1,26 @@
+package driver
+
+import (
+	"context"
+
+	"github.com/quorumlock/quorum/internal/core"
+)
+
+type abortKey struct{}
+
+// Abortable returns a context whose end also cancels the calls that [Forward] makes for it. They
+// otherwise continue until their timeouts, which a background request must not do after a shutdown.
+func Abortable(ctx context.Context) context.Context { return context.WithValue(ctx, abortKey{}, ctx) }
+
+// abortableTransport cancels its blocking calls when abort is done.
+type abortableTransport struct {
+	Transport
+	abort context.Context
+}
+
+func (t abortableTransport) Send(ctx context.Context, store int, r *core.Request) Reply {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(t.abort, cancel)() // ends immediately
+	return t.Transport.Send(ctx, store, r)
+}
