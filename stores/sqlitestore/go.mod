@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230030835-733b95c92d95
+	github.com/quorumlock/quorum v0.0.0-20261230035224-f63259c02e56
 	modernc.org/sqlite v1.62.0
 )
 
