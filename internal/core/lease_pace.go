@@ -11,23 +11,31 @@ import (
 // writer would never stop the arrival of readers.
 //
 // The pause between polls is a fraction of the expected wait. A handover is then late by a fraction of
-// a hold, and a long wait costs few more requests than with notifications.
+// a hold, and a long wait costs few more requests than with notifications. Such a pause can outlast a
+// turn, so a waiter polls more often each time that it is overtaken. A longer turn would instead delay
+// all other clients if the waiter crashed.
 
 const (
-	pauseMin = 2 * time.Millisecond // between two polls of a silent store
-	ageTrust = 4                    // the factor by which holderAge may exceed the hold that the waiter has observed
-
-	// The first waiter of an advancing queue polls every busyPause, or busyPolls times in a longer hold.
-	busyPause, busyPolls = 250 * time.Millisecond, 24
+	pauseMin    = 2 * time.Millisecond // between two polls of a silent store
+	ageTrust    = 4                    // the factor by which holderAge may exceed the hold that the waiter has observed
+	missHalving = 2                    // how many times each missed turn halves the pause of the first waiter
 )
 
 // queuePace measures how fast the queue of a silent store advances.
 type queuePace struct {
 	known   bool
+	missed  uint32        // turns that went to another client
 	counter int64         // the key's counter in the last response
 	movedAt clock.Instant // when the queue was last seen to advance
 	step    time.Duration // how long it then had taken for each waiter
-	claim   time.Duration // a turn that outlasts the next pause; 0 unless the waiter is first
+}
+
+// advance records that the key has been granted a number of times since the waiter had the given rank.
+func (p *queuePace) advance(now clock.Instant, grants int64, rank int) {
+	p.movedAt, p.step = now, now.Sub(p.movedAt)/time.Duration(grants)
+	if grants > int64(rank) {
+		p.missed++
+	}
 }
 
 // paceQueue records a rejection at the place p, which still has its previous rank. It returns the longest
@@ -40,25 +48,36 @@ func (l *Lease) paceQueue(now clock.Instant, p *queuePlace, a Response) time.Dur
 	}
 	hold := l.holderAge(a)
 	if pace.known {
-		if steps := max(a.Token-pace.counter, int64(p.rank-a.Rank)); steps > 0 {
-			pace.movedAt, pace.step = now, now.Sub(pace.movedAt)/time.Duration(steps)
+		if grants := max(a.Token-pace.counter, int64(p.rank-a.Rank)); grants > 0 {
+			pace.advance(now, grants, p.rank)
 		}
-		observed := min(max(now.Sub(pace.movedAt), pace.step/2), KeepMax)
+		observed := max(now.Sub(pace.movedAt), pace.step/2)
 		hold = max(observed, min(hold, ageTrust*observed))
 	} else {
 		hold = min(hold, 2*l.claim()) // the first pause ends within a turn
 		pace.movedAt = now.Add(-hold)
 	}
-	pace.known, pace.counter, pace.claim = true, a.Token, 0
-	pause := max(hold/2, l.roundTrip(), pauseMin) * time.Duration(1+a.Rank)
-	if a.Rank == 0 {
-		if pace.step > 0 { // the key is in demand, and stays unused from its release until the next poll
-			pause = min(pause, max(busyPause, hold/busyPolls, l.roundTrip()))
-		}
-		// With a shorter turn, the waiters behind could overtake this one at every release.
-		pace.claim = min(min(2*pause, aheadCheck)+l.claim()/2, l.cfg.Request.TTL)
+	pace.known, pace.counter = true, a.Token
+	pause := max(hold/2, l.roundTrip(), pauseMin)
+	if a.Rank > 0 {
+		return min(pause, KeepMax) * time.Duration(1+a.Rank)
 	}
-	return pause
+	withinTurn := l.claim() * 3 / 4
+	return min(pause, max(pause>>(missHalving*pace.missed), withinTurn))
+}
+
+// watchForReaders notices that readers have overtaken the first waiter of the silent store i. They may leave
+// the counter unchanged, so the waiter tests with each poll whether the store has dropped its entry.
+func (l *Lease) watchForReaders(now clock.Instant, i int, status placeStatus, a Response) {
+	entry, p := &l.q.entry, &l.queue.places[i]
+	if entry.tested.Has(i) && status == placeMissing {
+		p.pace.advance(now, 1, 0)
+		p.pace.counter = a.Token // paceQueue must not count the same grant again
+	}
+	entry.tested = entry.tested.Without(i)
+	if firstBehindReaders := status == placeBehind && a.Rank == 0 && a.Readers > 0; firstBehindReaders && a.Silent {
+		entry.tested = entry.tested.With(i)
+	}
 }
 
 // holderAge estimates how long the key has been held, or returns 0. The estimate is too high if the
@@ -69,14 +88,4 @@ func (l *Lease) holderAge(a Response) time.Duration {
 		return 0
 	}
 	return ttl - a.Left
-}
-
-// pacedClaim returns the duration of a turn that the lease will notice in every silent store, or 0.
-func (l *Lease) pacedClaim() (claim time.Duration) {
-	if l.queue != nil {
-		for i := range l.queue.places {
-			claim = max(claim, l.queue.places[i].pace.claim)
-		}
-	}
-	return claim
 }

@@ -76,7 +76,7 @@ func (l *Lease) refreshEntry(now clock.Instant) {
 	if !l.cfg.Queues {
 		return
 	}
-	l.q.entry.keep, l.q.entry.claim = l.keep(), max(l.claim(), l.pacedClaim())
+	l.q.entry.keep, l.q.entry.claim = l.keep(), l.claim()
 	if l.waitUntil != Never {
 		l.q.entry.keep = min(l.q.entry.keep, max(l.waitUntil.Sub(now), 0)+time.Second) // until the entry is released
 	}
@@ -383,7 +383,9 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 	if w.ticketAhead == 0 && l.q.entry.ticket > 0 {
 		w.ticketAhead = l.q.entry.ticket - ticketTime(c.sent)
 	}
-	switch classify(c, a, l.q.members[i].queued, woken) {
+	status := classify(c, a, l.q.members[i].queued, woken)
+	l.watchForReaders(now, i, status, a)
+	switch status {
 	case placeMissing:
 		// Our entry would rank differently there than in the other stores. A store that does this
 		// repeatedly rejects requests without queuing them, so it is polled less often.

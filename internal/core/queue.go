@@ -57,6 +57,9 @@ type queueEntry struct {
 	ticket int64         // our rank, as the first store assigned it; the same in every store
 	keep   time.Duration // how long an entry lasts without a new request
 	claim  time.Duration // how long a turn lasts
+	// tested has the stores whose next poll omits the ticket. Such a store responds with another ticket
+	// if it has dropped the entry.
+	tested Mask
 }
 
 // waitKind returns the wait mode for a new request to a store. Only the first store queried may
@@ -76,7 +79,8 @@ func (q *Quorum) waitKind(m *member) WaitKind {
 }
 
 // addQueueFields sets the wait mode and queue parameters of r.
-func (q *Quorum) addQueueFields(m *member, r *Request) {
+func (q *Quorum) addQueueFields(i int, r *Request) {
+	m := &q.members[i]
 	r.Wait = q.waitKind(m)
 	if !r.Wait.Queued() {
 		return
@@ -87,7 +91,8 @@ func (q *Quorum) addQueueFields(m *member, r *Request) {
 	if q.lingers && r.Wait == WaitTake && m.queued {
 		r.Linger = q.lingerLimit(r.Limit)
 	}
-	if q.cfg.Bugs.has(BugOwnTickets) {
+	testsEntry := r.Wait == WaitQueue && m.queued && q.entry.tested.Has(i)
+	if testsEntry || q.cfg.Bugs.has(BugOwnTickets) {
 		r.Ticket = 0
 	}
 }

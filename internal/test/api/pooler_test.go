@@ -239,3 +239,57 @@ func TestPooledAndDirectClientsDoNotStarveEachOther(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashedWaiterBehindAPoolerDelaysOthersByOneTurn(t *testing.T) {
+	for name, holder := range map[string]timedHold{"writer": timedLock(), "reader": timedLock(quorum.Shared())} {
+		t.Run("behind a "+name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := newPoolerServer()
+				first, _ := server.connect(t, false)
+				crashed, link := server.connect(t, true)
+				next, _ := server.connect(t, false)
+				var calls sync.WaitGroup
+				calls.Go(func() { holder(t, first, 9*time.Second) })
+				time.Sleep(time.Second)
+				calls.Go(func() { _, _ = crashed.Acquire(t.Context(), "k", quorum.Wait(12*time.Second)) })
+				time.Sleep(7 * time.Second)
+				link.Set(storetest.Always(storetest.Hang()))
+				if late := timedLock()(t, next, 0) - time.Second; late > 150*time.Millisecond {
+					t.Errorf("acquired %v after the release, want about 100ms", late)
+				}
+				link.Set()
+				calls.Wait()
+			})
+		})
+	}
+}
+
+// Readers that do not queue leave the counter unchanged when they overtake the writer.
+func TestArrivingReadersDoNotStarveAWriterBehindAPooler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const hold = 800 * time.Millisecond
+		server := newPoolerServer()
+		reader, _ := server.connect(t, false)
+		writer, _ := server.connect(t, true)
+		busy, stop := context.WithTimeout(t.Context(), 100*hold)
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		defer stop()
+		reading.Go(func() {
+			for ; busy.Err() == nil; time.Sleep(30 * time.Millisecond) {
+				if lease, err := reader.TryAcquire(t.Context(), "k", quorum.Shared()); err == nil {
+					reading.Go(func() {
+						time.Sleep(hold)
+						_ = lease.Release(t.Context())
+					})
+				}
+			}
+		})
+		for i := range 10 {
+			time.Sleep(time.Duration(i+1) * 130 * time.Millisecond)
+			if waited := timedLock()(t, writer, 0); waited > 5*hold {
+				t.Errorf("waited %v, want at most 5 holds", waited)
+			}
+		}
+	})
+}

@@ -32,9 +32,9 @@ func pollsBehindPooler(p primitive) intendedChange {
 		primitive: p,
 		where:     func(w workload) bool { return w.wakeup == pooler },
 		outcome:   requests,
-		factor:    2,
+		factor:    1.7,
 		reason:    "Waiters that get no notifications poll often enough to notice their turns.",
-		note:      "A contended call can send up to twice as many requests",
+		note:      "A contended call sends more requests",
 	}
 }
 
