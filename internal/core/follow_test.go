@@ -442,7 +442,7 @@ func TestMoveDropsCallsThatHaveTheIndexesOfThePreviousSet(t *testing.T) {
 	}
 }
 
-// A key-value store can apply a raise, and then notice that it serves another set.
+// A key-value store can increase a vote's token, and then notice that it serves another set.
 func TestVoteThatWasRaisedDespiteAMismatchIsRenewed(t *testing.T) {
 	const token, overtaken = 7, 2
 	l := core.NewLease(core.LeaseConfig{Config: config(3, 0), TTLLimit: leaseTTL})

@@ -11,12 +11,15 @@ import (
 // adoptMargin applies the configured margin to the validity that a round has just confirmed. Move does
 // not, because the validity may still be that of a shorter TTL.
 func (l *Lease) adoptMargin() {
-	l.margin = min(l.cfg.Margin, l.q.TTL()/2)
+	l.margin = l.configuredMargin()
 }
+
+// configuredMargin leaves the holder at least half of the TTL.
+func (l *Lease) configuredMargin() time.Duration { return min(l.cfg.Margin, l.q.TTL()/2) }
 
 // withinMargin reports whether no more than the margin is left of the validity.
 func (l *Lease) withinMargin(now clock.Instant) bool {
-	return l.q.Until().Sub(now) <= min(l.cfg.Margin, l.q.TTL()/2)
+	return l.q.Until().Sub(now) <= l.configuredMargin()
 }
 
 // currentMargin is zero for a provisional lease, under which no work is done.
