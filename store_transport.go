@@ -157,8 +157,16 @@ func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []V
 
 // missesNotifications reports whether a [Watcher] has found that its notifications do not arrive.
 func missesNotifications(s Store) bool {
-	watcher, ok := As[interface{ MissesNotifications() bool }](s)
-	return ok && watcher.MissesNotifications()
+	misses, _ := notificationState(s)
+	return misses
+}
+
+// notificationState calls the optional method of a [Watcher].
+func notificationState(s Store) (misses bool, advice error) {
+	if watcher, ok := As[interface{ MissesNotifications() (bool, error) }](s); ok {
+		return watcher.MissesNotifications()
+	}
+	return false, nil
 }
 
 // settled reports whether votes prove that every request to a member of s has had a definite outcome.

@@ -70,7 +70,7 @@ func (r *reporter) observe(e quorum.Event) {
 	case quorum.EventStoreFailed:
 		r.record(e.Store, e.Err)
 	case quorum.EventTwin, quorum.EventAdvice:
-		if fmt.Sprint(e.Err) == request.PoolerAdvice && (r.silent || !r.interactive) {
+		if errors.Is(e.Err, request.ErrNotNotified) && (r.silent || !r.interactive) {
 			return // cron would send mail for every job; doctor shows the same advice
 		}
 		if e.Store == "" {

@@ -91,7 +91,7 @@ func TestPoolerAdviceIsPrintedOnlyOnATerminal(t *testing.T) {
 		var out strings.Builder
 		r := newReporter(&out)
 		r.interactive = interactive
-		r.observe(quorum.Event{Kind: quorum.EventAdvice, Store: "a", Err: errors.New(request.PoolerAdvice)})
+		r.observe(quorum.Event{Kind: quorum.EventAdvice, Store: "a", Err: request.ErrNotNotified})
 		if printed := out.Len() > 0; printed != interactive {
 			t.Errorf("on a terminal: %v; output: %q", interactive, &out)
 		}

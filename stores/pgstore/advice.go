@@ -33,9 +33,6 @@ func (s *Store) Advice() []string {
 		all = append(all, "the *sql.DB has an unknown driver that may resend requests, so every release leaves "+
 			"a tombstone; use a pgx pool or pgx's stdlib driver")
 	}
-	if s.delivery.state.Load() == deliveryBroken {
-		all = append(all, notDeliveredAdvice)
-	}
 	if !s.limits.Watches {
 		all = append(all, "the driver of the *sql.DB does not support LISTEN, so waiters poll; use a pgx pool or ListenOn")
 	}

@@ -28,9 +28,7 @@ const (
 )
 
 // errNotDelivered means that LISTEN succeeded but no notification arrived.
-var errNotDelivered = errors.New(notDeliveredAdvice)
-
-const notDeliveredAdvice = request.PoolerAdvice
+var errNotDelivered = request.ErrNotNotified
 
 // delivery holds the results of the tests. Only the listener changes it.
 type delivery struct {
@@ -70,8 +68,15 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 }
 
 // MissesNotifications reports whether the latest test notification of [Store.Watch] failed to arrive.
-// The waiters of a [quorum.Locker] then poll often enough to notice their turns.
-func (s *Store) MissesNotifications() bool { return s.delivery.state.Load() >= deliveryDoubtful }
+// The waiters of a [quorum.Locker] then poll often enough to notice their turns. Once two tests in a row
+// have failed, it also returns advice, which the Locker reports as [quorum.EventAdvice].
+func (s *Store) MissesNotifications() (misses bool, advice error) {
+	state := s.delivery.state.Load()
+	if state == deliveryBroken {
+		return true, errNotDelivered
+	}
+	return state == deliveryDoubtful, nil
+}
 
 // HandoverHint sends a test notification for quorum doctor, and returns advice if a proxy does not
 // deliver it. Otherwise it returns "".
@@ -83,7 +88,7 @@ func (s *Store) HandoverHint(ctx context.Context) string {
 	if err == nil {
 		end()
 	} else if errors.Is(err, errNotDelivered) && ctx.Err() == nil {
-		return notDeliveredAdvice
+		return errNotDelivered.Error()
 	}
 	return ""
 }

@@ -4,7 +4,7 @@ package pgstore_test
 
 import (
 	"context"
-	"slices"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
@@ -37,8 +38,8 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	}
 	want := func(when string, misses, advises bool) {
 		t.Helper()
-		if s.MissesNotifications() != misses || slices.ContainsFunc(s.Advice(), recommendsListen) != advises {
-			t.Errorf("%s: MissesNotifications = %v, Advice = %q", when, s.MissesNotifications(), s.Advice())
+		if got, advice := s.MissesNotifications(); got != misses || errors.Is(advice, request.ErrNotNotified) != advises {
+			t.Errorf("%s: MissesNotifications = %v, %v", when, got, advice)
 		}
 	}
 

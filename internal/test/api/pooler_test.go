@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -29,7 +30,14 @@ func (s *pooledStore) Limits() quorum.Limits {
 	return limits
 }
 
-func (s *pooledStore) MissesNotifications() bool { return s.detected.Load() }
+var errPooled = errors.New("notifications do not arrive")
+
+func (s *pooledStore) MissesNotifications() (bool, error) {
+	if s.detected.Load() {
+		return true, errPooled
+	}
+	return false, nil
+}
 
 func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, _ func(quorum.Wake)) error {
 	if s.detected.Load() {
@@ -169,6 +177,26 @@ func TestBusyLockBehindAPoolerIsRarelyUnused(t *testing.T) {
 		})
 		if percent := 100 * busy.Load() / int64(took); percent < 88 {
 			t.Errorf("the lock was held %d%% of the time, want at least 88%%", percent)
+		}
+	})
+}
+
+func TestAdviceAboutAPoolerIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &pooledStore{Store: newPoolerServer().store}
+		store.detected.Store(true)
+		var reports atomic.Int32
+		locks, _ := storetest.NewProcess(t, []quorum.Store{store}, quorum.Observe(func(e quorum.Event) {
+			if e.Kind == quorum.EventAdvice && errors.Is(e.Err, errPooled) {
+				reports.Add(1)
+			}
+		}))
+		for range 3 {
+			timedLock()(t, locks, time.Second)
+		}
+		synctest.Wait()
+		if n := reports.Load(); n != 1 {
+			t.Errorf("the advice was reported %d times, want once", n)
 		}
 	})
 }
