@@ -21,15 +21,26 @@ func (s *Store) discoverSlots(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	err := s.loadFirstSlots(ctx)
+	if err == nil {
+		s.discovered.Store(true)
+	}
+	return err
+}
+
+// loadFirstSlots makes attempts until one completes. Lock requests wait for it to return, so the
+// interruption of the remaining queries cannot affect them.
+func (s *Store) loadFirstSlots(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	attempt := s.loadSlotsBriefly
 	if s.closer != nil { // only the store's own client has a seedHook
-		attempt = newSeedQueries(s.cluster.Options().Addrs, s.loadSlots).attempt
+		queries := newSeedQueries(s.cluster.Options().Addrs, s.loadSlots)
+		defer queries.interrupt()
+		attempt = queries.attempt
 	}
 	for ctx.Err() == nil {
 		if abandoned, err := attempt(ctx); !abandoned { // a failed attempt has tried every seed
-			s.discovered.Store(err == nil)
 			return err
 		}
 	}

@@ -2,6 +2,8 @@ package redisstore
 
 import (
 	"context"
+	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,6 +18,7 @@ const (
 
 // seedQueries lets a query for the slot map outlast the attempt that sent it, and gives its response
 // to a later attempt. A silent seed therefore costs seedInterval, and a distant one is not interrupted.
+// Queries that are still pending when the discovery ends close their connections.
 //
 // go-redis still interprets the response and does all reloads. Its option ClusterSlots would instead turn
 // off the reloads from nodes other than the seeds, and the completion of addresses without a host or port.
@@ -34,6 +37,8 @@ type seedQueryID struct{ addr, command string }
 
 type seedQuery struct {
 	id    seedQueryID
+	seed  *seedHook
+	conn  *redis.Conn // reserves a connection of the seed's pool until Close
 	cmd   redis.Cmder
 	ended time.Time // zero until cmd has the result
 }
@@ -56,8 +61,8 @@ func newSeedQueries(seeds []string, load func(context.Context) error) *seedQueri
 func (s *seedQueries) attempt(ctx context.Context) (abandoned bool, err error) {
 	attempt, abandon := context.WithCancel(ctx)
 	defer abandon()
-	var intercept seedInterceptor = func(addr string, cmd redis.Cmder, send redis.ProcessHook) (redis.Cmder, error) {
-		result := s.result(ctx, addr, cmd, send)
+	var intercept seedInterceptor = func(seed *seedHook, cmd redis.Cmder) (redis.Cmder, error) {
+		result := s.result(ctx, seed, cmd)
 		if result == nil {
 			abandon()
 			return nil, attempt.Err()
@@ -70,14 +75,14 @@ func (s *seedQueries) attempt(ctx context.Context) (abandoned bool, err error) {
 
 // result returns a copy of cmd with the seed's result, or nil if there is none yet. It waits only after
 // sending a query, or if an attempt that starts with another seed could make no progress either.
-func (s *seedQueries) result(ctx context.Context, addr string, cmd redis.Cmder, send redis.ProcessHook) redis.Cmder {
-	id := seedQueryID{addr, cmd.FullName()}
+func (s *seedQueries) result(ctx context.Context, seed *seedHook, cmd redis.Cmder) redis.Cmder {
+	id := seedQueryID{seed.node.Options().Addr, cmd.FullName()}
 	q := s.queries[id]
 	switch {
 	case s.unread != nil:
 	case q == nil || q.worthRepeating():
-		q = &seedQuery{id: id, cmd: cmd.Clone()}
-		s.start(ctx, q, send)
+		q = &seedQuery{id: id, seed: seed, conn: seed.node.Conn(), cmd: cmd.Clone()}
+		s.start(ctx, q)
 		s.await(ctx)
 	case q.ended.IsZero() && len(s.untried) == 0:
 		s.await(ctx)
@@ -91,16 +96,34 @@ func (s *seedQueries) result(ctx context.Context, addr string, cmd redis.Cmder, 
 	return q.cmd
 }
 
-func (s *seedQueries) start(ctx context.Context, q *seedQuery, send redis.ProcessHook) {
+func (s *seedQueries) start(ctx context.Context, q *seedQuery) {
 	s.queries[q.id] = q
 	delete(s.untried, q.id.addr)
-	go func() { // ends with a response, the deadline of ctx or Close
-		q.cmd.SetErr(send(ctx, q.cmd))
+	go func() { // ends with a response, interrupt, the deadline of ctx or Close
+		// After a cancellation, go-redis would finish the dial and add the connection to the pool.
+		deadline, _ := ctx.Deadline()
+		detached, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+		defer cancel()
+		err := q.conn.Process(detached, q.cmd)
 		select {
 		case s.finished <- q:
 		case <-ctx.Done():
+			if responded(err) { // go-redis discards the connection after any other result
+				_ = q.conn.Do(detached, "ping", unwritable{}) // see closeIdleConnections
+			}
+			_ = q.conn.Close()
 		}
 	}()
+}
+
+// interrupt makes the pending queries time out if they are waiting for a response. go-redis does not
+// reveal which socket a query uses, so a seed that was dialed more than once keeps its normal timeout.
+func (s *seedQueries) interrupt() {
+	for _, q := range s.queries {
+		if socket := q.seed.socket.Load(); q.ended.IsZero() && socket != nil && q.seed.dials.Load() == 1 {
+			_ = (*socket).SetReadDeadline(time.Now())
+		}
+	}
 }
 
 // await waits up to seedInterval for the result of any query. A query that times out is dropped, so that
@@ -110,6 +133,7 @@ func (s *seedQueries) await(ctx context.Context) {
 	for {
 		select {
 		case q := <-s.finished:
+			_ = q.conn.Close() // returns a working connection to the pool
 			if isTimeout(q.cmd.Err()) {
 				delete(s.queries, q.id)
 				continue
@@ -122,27 +146,40 @@ func (s *seedQueries) await(ctx context.Context) {
 	}
 }
 
-// seedInterceptor returns a command of the same type as cmd that has the response of the node at addr.
-type seedInterceptor func(addr string, cmd redis.Cmder, send redis.ProcessHook) (redis.Cmder, error)
+// seedInterceptor returns a command of the same type as cmd that has the response of the seed.
+type seedInterceptor func(seed *seedHook, cmd redis.Cmder) (redis.Cmder, error)
 
 type seedInterceptorKey struct{}
 
 // seedHook passes a node's queries for the slot map to the seedInterceptor of their context, if any.
-type seedHook struct{ addr string }
+type seedHook struct {
+	node   *redis.Client
+	dials  atomic.Int64             // including those in progress
+	socket atomic.Pointer[net.Conn] // the result of the latest dial
+}
 
-func (seedHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (h *seedHook) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		h.dials.Add(1)
+		socket, err := next(ctx, network, addr)
+		if err == nil {
+			h.socket.Store(&socket)
+		}
+		return socket, err
+	}
+}
 
-func (seedHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (*seedHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
-func (h seedHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (h *seedHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		switch cmd := cmd.(type) {
 		case *redis.ClusterShardsCmd:
-			return querySeed(ctx, h.addr, cmd, next)
+			return querySeed(ctx, h, cmd, next)
 		case *redis.ClusterSlotsCmd:
-			return querySeed(ctx, h.addr, cmd, next)
+			return querySeed(ctx, h, cmd, next)
 		}
 		return next(ctx, cmd)
 	}
@@ -154,12 +191,12 @@ type slotMapCmd[T any] interface {
 	SetVal(T)
 }
 
-func querySeed[T any](ctx context.Context, addr string, cmd slotMapCmd[T], send redis.ProcessHook) error {
+func querySeed[T any](ctx context.Context, seed *seedHook, cmd slotMapCmd[T], send redis.ProcessHook) error {
 	intercept, ok := ctx.Value(seedInterceptorKey{}).(seedInterceptor)
 	if !ok {
 		return send(ctx, cmd)
 	}
-	result, err := intercept(addr, cmd, send)
+	result, err := intercept(seed, cmd)
 	if err == nil {
 		cmd.SetVal(result.(slotMapCmd[T]).Val())
 	}

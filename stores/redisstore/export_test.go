@@ -34,6 +34,9 @@ func FewPartitions(s *Store) { s.partitions = s.partitions[:16] }
 // FirstPartition limits a cluster store to the partition that Serve updates last.
 func FirstPartition(s *Store) { s.partitions = s.partitions[:1] }
 
+// LoadTimeout ends every query for the first slot map.
+const LoadTimeout = loadTimeout
+
 // DiscoverSlots waits until a cluster store has its first slot map.
 func DiscoverSlots(ctx context.Context, s *Store) error { return s.discoverSlots(ctx) }
 

@@ -146,7 +146,7 @@ func newClusterClient(dsn *url.URL, login login) (redis.UniversalClient, error) 
 	connSettings{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout, &o.ConnMaxIdleTime, &o.PoolSize, &o.PipelinePoolSize}.setDefaults()
 	o.Dialer = quiet(login.dialer(o.DialTimeout, o.TLSConfig))
 	c := redis.NewClusterClient(o)
-	c.OnNewNode(func(node *redis.Client) { node.AddHook(seedHook{node.Options().Addr}) })
+	c.OnNewNode(func(node *redis.Client) { node.AddHook(&seedHook{node: node}) })
 	return c, nil
 }
 
