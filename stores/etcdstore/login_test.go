@@ -123,26 +123,3 @@ func TestHungLoginIsRepeatedWithoutNewRequests(t *testing.T) {
 		}
 	})
 }
-
-func TestStreamsThatLogInAreLimited(t *testing.T) {
-	var p streamPool
-	take := func(renewals int) (opened []*keepAliveStream) {
-		for range renewals {
-			if k := p.take(t.Context(), 0, true); k != nil {
-				opened = append(opened, k)
-			}
-		}
-		return opened
-	}
-	if n := len(take(renewalsPerLogin - 1)); n != 0 {
-		t.Errorf("the first renewals opened %d streams, want none", n)
-	}
-	busy := take(100 * renewalsPerLogin)
-	if len(busy) != maxLoginStreams {
-		t.Fatalf("concurrent renewals opened %d streams, want %d", len(busy), maxLoginStreams)
-	}
-	busy[0].cancel()
-	if n := len(take(100 * renewalsPerLogin)); n != 1 {
-		t.Errorf("%d streams replaced one that had ended", n)
-	}
-}

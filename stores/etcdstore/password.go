@@ -33,11 +33,19 @@ func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
 	if !hasPassword(c) {
 		return c.KV, nil
 	}
+	if known := s.plainKV.Load(); known != nil && known.original == c.KV {
+		return known.replacement, nil
+	}
 	if !reflect.DeepEqual(c.KV, clientv3.NewKV(c)) { // the type alone would miss a wrapper of the gRPC client
 		return c.KV, s.logins.refreshIfIdle(ctx)
 	}
-	return clientv3.NewKVFromKVClient(passwordKV{clientv3.RetryKVClient(c), &s.logins}, c), nil
+	kv := clientv3.NewKVFromKVClient(passwordKV{clientv3.RetryKVClient(c), &s.logins}, c)
+	s.plainKV.Store(&plainKV{c.KV, kv})
+	return kv, nil
 }
+
+// plainKV pairs a client's KV that has no wrapper with an equivalent that shares logins.
+type plainKV struct{ original, replacement clientv3.KV }
 
 // lessor is like kv for Grant and TimeToLive, which start nothing that must be closed.
 func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {

@@ -165,6 +165,21 @@ func TestClientWithNamespaceSharesLoginAfterIdlePeriod(t *testing.T) {
 	}
 }
 
+func TestClientWithPasswordUsesWrapperInstalledLater(t *testing.T) {
+	t.Parallel()
+	const space = "quorum/app/"
+	server := newPasswordServer(t)
+	c := workerClient(t, server.Addr)
+	s := store(t, c)
+	declareNew(t, s)
+	etcdstore.MakeIdle(s) // background requests would race with the assignment
+	c.KV = namespace.NewKV(c.KV, space)
+	_, _ = s.Acquire(t.Context(), newRequest("k", owner())) // finds no record and starts a quarantine
+	if reply, err := server.root.Get(t.Context(), space, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || reply.Count == 0 {
+		t.Errorf("the store wrote nothing in the namespace: %v, %v", reply, err)
+	}
+}
+
 // The auth token of the previous user stays valid.
 func TestRotatedUserAppliesWhenPreviousUserLosesItsRole(t *testing.T) {
 	t.Parallel()
@@ -203,7 +218,7 @@ func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T
 	}
 }
 
-func TestBusyClientWithPasswordReusesAStream(t *testing.T) {
+func TestClientWithPasswordOpensStreamsWithoutLogins(t *testing.T) {
 	t.Parallel()
 	var unary atomic.Int32
 	count := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -221,11 +236,10 @@ func TestBusyClientWithPasswordReusesAStream(t *testing.T) {
 	}
 	renew := func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
 	for range 10 {
-		server.burst(t, "renewals", 1, renew)
+		server.burst(t, "renewals", 0, renew)
 	}
-	unary.Store(0)
 	if err := renew(0); err != nil || unary.Load() != 0 {
-		t.Errorf("a further renewal = %v with %d unary calls, want it to use a stream", err, unary.Load())
+		t.Errorf("a further renewal = %v after %d unary calls, want all to use streams", err, unary.Load())
 	}
 	server.setPassword(t, password)
 	server.burst(t, "renewals with an expired token", fewLogins, renew)
