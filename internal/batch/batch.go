@@ -180,23 +180,25 @@ func (b *Batcher[Q, R]) take() *flight[Q, R] {
 	if len(b.queue) == 0 {
 		return nil
 	}
-	f, rest := b.split(b.queue, nil)
+	f, rest := split(b.queue, nil, b.MaxSize, b.Size, b.Compatible)
 	b.queue = rest
 	b.resetStall()
 	return f
 }
 
 // split divides queue, in place, into a batch or nil, and the calls that still wait. The batch has none
-// of the keys of except.
-func (b *Batcher[Q, R]) split(queue, except []*Call[Q, R]) (*flight[Q, R], []*Call[Q, R]) {
+// of the keys of except. The other parameters are as in [Batcher].
+func split[Q, R any](
+	queue, except []*Call[Q, R], maxSize int, sizeOf func(Q) int, compatible func(first, next Q) bool,
+) (*flight[Q, R], []*Call[Q, R]) {
 	var calls []*Call[Q, R]
-	keys := make(map[string]bool, min(len(queue), b.MaxSize))
+	keys := make(map[string]bool, min(len(queue), maxSize))
 	for _, c := range except {
 		keys[c.key] = true
 	}
 	total, rest := 0, queue[:0]
 	for i, c := range queue {
-		if len(calls) > 0 && total >= b.MaxSize {
+		if len(calls) > 0 && total >= maxSize {
 			rest = append(rest, queue[i:]...)
 			break
 		}
@@ -204,10 +206,10 @@ func (b *Batcher[Q, R]) split(queue, except []*Call[Q, R]) (*flight[Q, R], []*Ca
 			continue
 		}
 		size := 1
-		if b.Size != nil {
-			size = b.Size(c.Request)
+		if sizeOf != nil {
+			size = sizeOf(c.Request)
 		}
-		fits := len(calls) == 0 || (total+size <= b.MaxSize && b.compatible(calls[0], c))
+		fits := len(calls) == 0 || (total+size <= maxSize && (compatible == nil || compatible(calls[0].Request, c.Request)))
 		if !fits || keys[c.key] {
 			rest = append(rest, c)
 			continue
@@ -226,11 +228,6 @@ func (b *Batcher[Q, R]) split(queue, except []*Call[Q, R]) (*flight[Q, R], []*Ca
 		c.flight = f
 	}
 	return f, rest
-}
-
-// compatible reports whether c may join the batch that starts with first.
-func (b *Batcher[Q, R]) compatible(first, c *Call[Q, R]) bool {
-	return b.Compatible == nil || b.Compatible(first.Request, c.Request)
 }
 
 // resetStall restarts the stall timer, or stops it if the queue is empty. b.mu

@@ -49,6 +49,7 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		}
 		l.queue = append(l.queue, c)
 	})
+	OriginOf(ctx).Wave.Arrive(key, l.endWaveDelay)
 	select {
 	case <-c.done:
 	case <-ctx.Done():
@@ -59,6 +60,14 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		<-c.done // Send has ctx, and its error says whether the request was delivered
 	}
 	return c.Response, c.Err
+}
+
+func (l *Lane[Q, R]) endWaveDelay() {
+	l.update(func() {
+		if !l.settled {
+			l.ready = time.Time{}
+		}
+	})
 }
 
 // ClaimSecond reserves the second connection for a request outside the lane, until done is called. If
@@ -137,9 +146,8 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 
 // start sends a batch of queued calls, if any has a key that is not among those of except. l.mu must be held.
 func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
-	rules := Batcher[Q, R]{MaxSize: l.MaxSize, Compatible: l.Compatible}
 	f := &laneFlight[Q, R]{began: time.Now()}
-	if f.flight, l.queue = rules.split(l.queue, except); f.flight != nil {
+	if f.flight, l.queue = split(l.queue, except, l.MaxSize, nil, l.Compatible); f.flight != nil {
 		l.active, l.settled = append(l.active, f), false
 		go l.run(f) // exits with Send, whose context is canceled when the last caller of the batch returns
 	}

@@ -87,3 +87,27 @@ func TestLaneSharesItsSecondConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestLanesSendAWaveOnceItIsComplete(t *testing.T) {
+	const roundTrip = 100 * time.Microsecond
+	for keys, wait := range map[string]time.Duration{"a b c d": 0, "a b c d missing": time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			var stores [2]batch.Lane[string, struct{}]
+			for i := range stores {
+				stores[i].MaxSize, stores[i].Timeout = 10, time.Second
+				stores[i].Send = func(context.Context, []*batch.Call[string, struct{}]) { time.Sleep(roundTrip) }
+			}
+			ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(strings.Fields(keys)...)})
+			began := time.Now()
+			var requests sync.WaitGroup
+			for i, key := range []string{"a", "b", "c", "d"} {
+				requests.Go(func() { _, _ = stores[i%2].Do(ctx, key, key) })
+				synctest.Wait()
+			}
+			requests.Wait()
+			if took := time.Since(began); took != wait+roundTrip {
+				t.Errorf("wave %q took %v, want %v", keys, took, wait+roundTrip)
+			}
+		})
+	}
+}

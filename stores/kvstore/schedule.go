@@ -151,6 +151,9 @@ func (s *scheduler) await(j *job) (*turn, error) {
 	if due := s.enqueue(j); due > 0 {
 		defer s.dispatchAfter(due).Stop()
 	}
+	if j.read != nil {
+		j.read.origin.Wave.Arrive(j.read.key, func() { s.endWaveDelay(j) })
+	}
 	select {
 	case <-j.admitted:
 	case <-j.ctx.Done():
@@ -188,7 +191,7 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 	case waiting: // a waiter tries again if it times out
 		due = max(s.backoff.resume.Sub(now), 0)
 		if j.read != nil {
-			due = max(due, j.read.delay)
+			due = max(due, j.read.origin.WaveDelay())
 		}
 		j.ready = now.Add(due)
 	default: // the job keeps half of its time, so that the backoff does not fail it
