@@ -212,6 +212,8 @@ func (s *scheduler) explain(j *job) error {
 	switch {
 	case s.drained != nil:
 		return errClosed
+	case j.isSurplus():
+		return errSurplus
 	case j.ctx.Err() == context.Canceled:
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):
@@ -234,7 +236,7 @@ func (s *scheduler) dispatch() {
 			if j != first && (!j.group.sharesTurns() || j.group != first.group) {
 				return false
 			}
-			if s.drained != nil || s.tooLate(j, now) {
+			if s.drained != nil || j.isSurplus() || s.tooLate(j, now) {
 				j.rejected = s.explain(j)
 				close(j.admitted)
 			} else {

@@ -89,7 +89,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r, w)
+		snap, err := s.pollOnce(ctx, r, w, polled.IsZero())
 		if err != nil {
 			return err
 		}
@@ -108,10 +108,12 @@ func sharedPoll(watched int) time.Duration {
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher) (snap *snapshot, err error) {
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, first bool) (snap *snapshot, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
 		offer := func() bool { return w.offerIfFree(local) }
-		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, offer: offer})
+		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
+		wave := batching.Origin{InWave: first, RoundTrip: local.origin.RoundTrip}
+		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, origin: wave, offer: offer})
 	}
 	select {
 	case s.polls <- struct{}{}:
