@@ -26,6 +26,11 @@ type Call[Q, R any] struct {
 	key    string
 	done   chan struct{}
 	flight *flight[Q, R] // nil while the call is queued; guarded by the mutex of the queue
+
+	// Only a Lane uses these fields.
+	original *Call[Q, R] // of which this call is a repeat
+	early    chan R      // receives the response to a repeat
+	resolved bool        // by a repeat; guarded like flight
 }
 
 // Batcher groups requests of type Q, whose responses have type R. It is safe for

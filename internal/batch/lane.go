@@ -20,6 +20,11 @@ type Lane[Q, R any] struct {
 	Timeout, RoundTrip time.Duration
 	// HasSpare reports whether the store can afford a connection for a second batch. It must not block.
 	HasSpare func() bool
+	// Repeat, if set, is like Send for copies of the calls of an overdue batch, so that a dead connection does
+	// not block all of its keys. Its errors are ignored. The first batch continues, because the server may only
+	// be slow. AllowRepeat selects the calls, before any of them returns. It must not block.
+	Repeat      func(ctx context.Context, calls []*Call[Q, R])
+	AllowRepeat func(ctx context.Context, request Q) bool
 
 	mu      sync.Mutex
 	queue   []*Call[Q, R]
@@ -28,7 +33,7 @@ type Lane[Q, R any] struct {
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
 	claims  int                 // on the second connection; see ClaimSecond
 	fastest time.Duration       // unlike an average, not raised by blocked requests
-	timer   *time.Timer         // runs while the queue is not empty
+	timer   *time.Timer         // runs while hasWork is true
 }
 
 // settleTime precedes a second batch. If the process itself was paused, that lets it read the overdue
@@ -37,12 +42,13 @@ const settleTime = 5 * time.Millisecond
 
 type laneFlight[Q, R any] struct {
 	*flight[Q, R]
-	began time.Time
+	began      time.Time
+	repeatable bool // it has several calls, and neither is a repeat nor has had one
 }
 
 // Do is like [Batcher.Do].
 func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
-	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{})}
+	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{}), early: make(chan R, 1)}
 	l.update(func() {
 		if len(l.queue) == 0 {
 			l.ready, l.settled = time.Now().Add(OriginOf(ctx).WaveDelay()), false
@@ -52,6 +58,8 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	OriginOf(ctx).Wave.Arrive(key, l.endWaveDelay)
 	select {
 	case <-c.done:
+	case response := <-c.early:
+		return response, nil
 	case <-ctx.Done():
 		if sentAlone := l.abandon(c); !sentAlone {
 			var zero R
@@ -109,12 +117,17 @@ func (l *Lane[Q, R]) update(change func()) {
 	if l.timer != nil {
 		l.timer.Stop()
 	}
-	for len(l.queue) > 0 {
-		if wait := l.dispatch(); wait > 0 && len(l.queue) > 0 {
+	for l.hasWork() {
+		if wait := l.dispatch(); wait > 0 && l.hasWork() {
 			l.timer = time.AfterFunc(wait, func() { l.update(func() {}) }) // exits without blocking
 			return
 		}
 	}
+}
+
+// hasWork reports whether there may be something to send or repeat. l.mu must be held.
+func (l *Lane[Q, R]) hasWork() bool {
+	return len(l.queue) > 0 || slices.ContainsFunc(l.active, func(f *laneFlight[Q, R]) bool { return f.repeatable })
 }
 
 // dispatch takes one step, and returns the time until the next one is due. l.mu must be held.
@@ -138,8 +151,12 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 	case !l.settled:
 		l.ready, l.settled = time.Now().Add(settleTime), true
 		return 0
+	case oldest.repeatable:
+		l.repeat(oldest)
+		return 0
 	default:
-		l.start(oldest.calls) // another request for the same row would block the second connection too
+		pending := slices.DeleteFunc(slices.Clone(oldest.calls), func(c *Call[Q, R]) bool { return c.resolved })
+		l.start(pending) // another request for the same row would block the second connection too
 	}
 	return min(overdue, Stalled(l.Timeout)-age) // nothing signals a change of HasSpare
 }
@@ -148,14 +165,39 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
 	f := &laneFlight[Q, R]{began: time.Now()}
 	if f.flight, l.queue = split(l.queue, except, l.MaxSize, nil, l.Compatible); f.flight != nil {
+		f.repeatable = l.Repeat != nil && len(f.calls) > 1
 		l.active, l.settled = append(l.active, f), false
-		go l.run(f) // exits with Send, whose context is canceled when the last caller of the batch returns
+		go l.run(f, l.Send) // exits with Send, whose context is canceled when the last caller of the batch returns
 	}
 }
 
-func (l *Lane[Q, R]) run(f *laneFlight[Q, R]) {
-	l.Send(f.ctx, f.calls)
+// repeat sends copies of the calls of an overdue batch. l.mu must be held.
+func (l *Lane[Q, R]) repeat(overdue *laneFlight[Q, R]) {
+	overdue.repeatable = false
+	var copies []*Call[Q, R]
+	for _, c := range overdue.calls {
+		if c.ctx.Err() == nil && l.AllowRepeat(c.ctx, c.Request) {
+			copies = append(copies, &Call[Q, R]{Request: c.Request, key: c.key, done: make(chan struct{}), original: c})
+		}
+	}
+	if len(copies) == 0 {
+		return
+	}
+	f := &laneFlight[Q, R]{flight: &flight[Q, R]{calls: copies}, began: time.Now()}
+	f.ctx, f.cancel = sharedContext(overdue.calls) // outlasts the first batch, because a cancellation costs the connection
+	l.active = append(l.active, f)
+	go l.run(f, l.Repeat) // exits with Repeat, by the deadline of the calls
+}
+
+func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call[Q, R])) {
+	send(f.ctx, f.calls)
 	l.update(func() {
+		for _, c := range f.calls {
+			if c.original != nil && c.Err == nil {
+				c.original.resolved = true
+				c.original.early <- c.Response
+			}
+		}
 		if took := time.Since(f.began); f.calls[0].Err == nil && (l.fastest == 0 || took < l.fastest) {
 			l.fastest = took
 		}

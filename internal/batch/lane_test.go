@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,50 @@ func TestLanesSendAWaveOnceItIsComplete(t *testing.T) {
 			requests.Wait()
 			if took := time.Since(began); took != wait+roundTrip {
 				t.Errorf("wave %q took %v, want %v", keys, took, wait+roundTrip)
+			}
+		})
+	}
+}
+
+func TestLaneRepeatsAnOverdueBatch(t *testing.T) {
+	const ms, roundTrip, timeout = time.Millisecond, 10 * time.Millisecond, time.Second
+	for name, test := range map[string]struct {
+		first, want            time.Duration // of the first batch, and of two requests in a row for one key
+		unsafe, noSpare, fails bool
+		repeats                int32
+	}{
+		"healthy":             {first: roundTrip, want: 2 * roundTrip},
+		"dead connection":     {first: timeout, want: 60 * ms, repeats: 1},
+		"the repeat fails":    {first: timeout, fails: true, want: timeout + roundTrip, repeats: 1},
+		"unsafe to repeat":    {first: timeout, unsafe: true, want: timeout + roundTrip},
+		"no spare connection": {first: 200 * ms, noSpare: true, want: 200*ms + roundTrip},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var repeats atomic.Int32
+			lane := &batch.Lane[time.Duration, struct{}]{
+				MaxSize: 10, Timeout: timeout, RoundTrip: roundTrip,
+				HasSpare:    func() bool { return !test.noSpare },
+				AllowRepeat: func(context.Context, time.Duration) bool { return !test.unsafe },
+				Send:        func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) { time.Sleep(calls[0].Request) },
+				Repeat: func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) {
+					repeats.Add(1)
+					time.Sleep(roundTrip)
+					for _, c := range calls {
+						if test.fails {
+							c.Err = context.DeadlineExceeded
+						}
+					}
+				},
+			}
+			ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b")})
+			began := time.Now()
+			go func() { _, _ = lane.Do(ctx, "b", test.first) }() // exits with the first batch
+			_, err := lane.Do(ctx, "a", test.first)
+			_, _ = lane.Do(ctx, "a", roundTrip)
+			took := time.Since(began)
+			time.Sleep(timeout)
+			if err != nil || took != test.want || repeats.Load() != test.repeats {
+				t.Errorf("%s: Do = %v after %v and %d repeats, want %v and %d", name, err, took, repeats.Load(), test.want, test.repeats)
 			}
 		})
 	}

@@ -25,6 +25,7 @@ func (s *Store) laneOf(ctx context.Context, caller *batch.Caller, o *operation) 
 	return batch.For(caller, s, func() *batch.Lane[*operation, reply] {
 		return &batch.Lane[*operation, reply]{
 			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch,
+			AllowRepeat: s.duplicates.allow, Repeat: s.sendBatch, // which skips locked rows
 			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare,
 		}
 	})

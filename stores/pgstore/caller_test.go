@@ -30,3 +30,15 @@ func TestCallerCompletesRequestsThatEveryBatchSkips(t *testing.T) {
 	}
 	all.Wait()
 }
+
+func TestLateCopyOfARepeatedRequestIsNotGranted(t *testing.T) {
+	s, _, _ := fresh(t)
+	r := newRequest("k#1", owner())
+	r.Wait, r.Keep, r.Claim = quorum.WaitTake, time.Second, time.Second
+	s.NoteRepeat(r)
+	mustAcquire(t, s, r)
+	mustRelease(t, s, r)
+	if _, err := s.Acquire(t.Context(), r); quorum.OutcomeOf(err) != quorum.OutcomeContended {
+		t.Errorf("Acquire after the release = %v, want a rejection", err)
+	}
+}

@@ -51,3 +51,8 @@ func (s *Store) ListenThrough(config func() *pgx.ConnConfig) { s.direct = config
 
 // SkipRetestPause lets the next watch test the delivery of notifications immediately.
 func (s *Store) SkipRetestPause() { s.delivery.retestAt.Store(0) }
+
+// NoteRepeat records that an Acquire has been sent twice.
+func (s *Store) NoteRepeat(r quorum.Request) {
+	s.duplicates.allow(context.Background(), &operation{quorum.VerbAcquire, r})
+}

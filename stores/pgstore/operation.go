@@ -66,6 +66,7 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 	if caller := batch.OriginOf(ctx).Alongside; caller != nil {
 		defer s.laneOf(ctx, caller, o).ClaimSecond(ctx)()
 	}
+	o.Entomb = o.Entomb || (o.verb == quorum.VerbRelease && s.duplicates.has(o))
 	a, err := reply{}, errNotBatched
 	switch caller := s.callerOf(ctx, o); {
 	case ctx.Err() != nil: // finish reports it as undelivered
@@ -82,7 +83,7 @@ func (s *Store) finish(ctx context.Context, o *operation, a reply, err error) (q
 	if errors.Is(err, errNotBatched) {
 		a, err = s.sendSingle(ctx, o)
 	}
-	if err != nil {
+	if a, err = s.duplicates.qualify(o, a, err); err != nil {
 		return quorum.Grant{}, s.member.Wrap(verbNames[o.verb], o.Key, s.explainExhaustion(ctx, err))
 	}
 	s.sweeper.count(o, &a)
