@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,74 @@ func TestLaneSharesItsSecondConnection(t *testing.T) {
 			_, _ = lane.Do(t.Context(), "next", 0)
 			if next := time.Since(began); wait != test.wait || next != test.next {
 				t.Errorf("%s: claimed after %v and sent the next batch after %v, want %v and %v", name, wait, next, test.wait, test.next)
+			}
+		})
+	}
+}
+
+func TestLanesSendAWaveOnceItIsComplete(t *testing.T) {
+	const roundTrip = 100 * time.Microsecond
+	for keys, wait := range map[string]time.Duration{"a b c d": 0, "a b c d missing": time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			var stores [2]batch.Lane[string, struct{}]
+			for i := range stores {
+				stores[i].MaxSize, stores[i].Timeout = 10, time.Second
+				stores[i].Send = func(context.Context, []*batch.Call[string, struct{}]) { time.Sleep(roundTrip) }
+			}
+			ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(strings.Fields(keys)...)})
+			began := time.Now()
+			var requests sync.WaitGroup
+			for i, key := range []string{"a", "b", "c", "d"} {
+				requests.Go(func() { _, _ = stores[i%2].Do(ctx, key, key) })
+				synctest.Wait()
+			}
+			requests.Wait()
+			if took := time.Since(began); took != wait+roundTrip {
+				t.Errorf("wave %q took %v, want %v", keys, took, wait+roundTrip)
+			}
+		})
+	}
+}
+
+func TestLaneRepeatsAnOverdueBatch(t *testing.T) {
+	const ms, roundTrip, timeout = time.Millisecond, 10 * time.Millisecond, time.Second
+	for name, test := range map[string]struct {
+		first, want            time.Duration // of the first batch, and of two requests in a row for one key
+		unsafe, noSpare, fails bool
+		repeats                int32
+	}{
+		"healthy":             {first: roundTrip, want: 2 * roundTrip},
+		"dead connection":     {first: timeout, want: 60 * ms, repeats: 1},
+		"the repeat fails":    {first: timeout, fails: true, want: timeout + roundTrip, repeats: 1},
+		"unsafe to repeat":    {first: timeout, unsafe: true, want: timeout + roundTrip},
+		"no spare connection": {first: 200 * ms, noSpare: true, want: 200*ms + roundTrip},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var repeats atomic.Int32
+			lane := &batch.Lane[time.Duration, struct{}]{
+				MaxSize: 10, Timeout: timeout, RoundTrip: roundTrip,
+				HasSpare:    func() bool { return !test.noSpare },
+				AllowRepeat: func(context.Context, time.Duration) bool { return !test.unsafe },
+				Send:        func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) { time.Sleep(calls[0].Request) },
+				Repeat: func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) {
+					repeats.Add(1)
+					time.Sleep(roundTrip)
+					for _, c := range calls {
+						if test.fails {
+							c.Err = context.DeadlineExceeded
+						}
+					}
+				},
+			}
+			ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b")})
+			began := time.Now()
+			go func() { _, _ = lane.Do(ctx, "b", test.first) }() // exits with the first batch
+			_, err := lane.Do(ctx, "a", test.first)
+			_, _ = lane.Do(ctx, "a", roundTrip)
+			took := time.Since(began)
+			time.Sleep(timeout)
+			if err != nil || took != test.want || repeats.Load() != test.repeats {
+				t.Errorf("%s: Do = %v after %v and %d repeats, want %v and %d", name, err, took, repeats.Load(), test.want, test.repeats)
 			}
 		})
 	}
