@@ -25,6 +25,8 @@ type Lane[Q, R any] struct {
 	// be slow. AllowRepeat selects the calls, before any of them returns. It must not block.
 	Repeat      func(ctx context.Context, calls []*Call[Q, R])
 	AllowRepeat func(ctx context.Context, request Q) bool
+	// Drop, if set, returns an error for a request that is no longer worth sending. It must not block.
+	Drop func(ctx context.Context, request Q) error
 
 	mu      sync.Mutex
 	queue   []*Call[Q, R]
@@ -51,7 +53,8 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{}), early: make(chan R, 1)}
 	l.update(func() {
 		if len(l.queue) == 0 {
-			l.ready, l.settled = time.Now().Add(OriginOf(ctx).WaveDelay()), false
+			l.settled = false
+			l.delay(OriginOf(ctx).WaveDelay())
 		}
 		l.queue = append(l.queue, c)
 	})
@@ -68,6 +71,13 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		<-c.done // Send has ctx, and its error says whether the request was delivered
 	}
 	return c.Response, c.Err
+}
+
+// delay sends nothing for at least d. l.mu must be held.
+func (l *Lane[Q, R]) delay(d time.Duration) {
+	if until := time.Now().Add(d); until.After(l.ready) {
+		l.ready = until
+	}
 }
 
 func (l *Lane[Q, R]) endWaveDelay() {
@@ -163,6 +173,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 
 // start sends a batch of queued calls, if any has a key that is not among those of except. l.mu must be held.
 func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
+	l.dropUnneeded()
 	f := &laneFlight[Q, R]{began: time.Now()}
 	if f.flight, l.queue = split(l.queue, except, l.MaxSize, nil, l.Compatible); f.flight != nil {
 		f.repeatable = l.Repeat != nil && len(f.calls) > 1
@@ -171,13 +182,29 @@ func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
 	}
 }
 
+// dropUnneeded fails the queued calls that Drop selects. l.mu must be held.
+func (l *Lane[Q, R]) dropUnneeded() {
+	if l.Drop == nil {
+		return
+	}
+	var needed []*Call[Q, R]
+	for _, c := range l.queue {
+		if c.Err = l.Drop(c.ctx, c.Request); c.Err == nil {
+			needed = append(needed, c)
+		} else {
+			close(c.done)
+		}
+	}
+	l.queue = needed
+}
+
 // repeat sends copies of the calls of an overdue batch. l.mu must be held.
 func (l *Lane[Q, R]) repeat(overdue *laneFlight[Q, R]) {
 	overdue.repeatable = false
 	var copies []*Call[Q, R]
 	for _, c := range overdue.calls {
 		if c.ctx.Err() == nil && l.AllowRepeat(c.ctx, c.Request) {
-			copies = append(copies, &Call[Q, R]{Request: c.Request, key: c.key, done: make(chan struct{}), original: c})
+			copies = append(copies, &Call[Q, R]{Request: c.Request, ctx: c.ctx, key: c.key, done: make(chan struct{}), original: c})
 		}
 	}
 	if len(copies) == 0 {
@@ -187,6 +214,13 @@ func (l *Lane[Q, R]) repeat(overdue *laneFlight[Q, R]) {
 	f.ctx, f.cancel = sharedContext(overdue.calls) // outlasts the first batch, because a cancellation costs the connection
 	l.active = append(l.active, f)
 	go l.run(f, l.Repeat) // exits with Repeat, by the deadline of the calls
+}
+
+// awaitsReaction reports whether the next batch should wait until the caller has seen the responses to f.
+// After a grant, a waiter abandons its queued requests, and releases its other keys together. l.mu must be held.
+func (l *Lane[Q, R]) awaitsReaction(f *laneFlight[Q, R]) bool {
+	mayAbandon := OriginOf(f.calls[0].ctx).Abandoned != nil
+	return mayAbandon && l.RoundTrip >= Distant && len(f.calls)+len(l.queue) > 1
 }
 
 func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call[Q, R])) {
@@ -200,6 +234,9 @@ func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call
 		}
 		if took := time.Since(f.began); f.calls[0].Err == nil && (l.fastest == 0 || took < l.fastest) {
 			l.fastest = took
+		}
+		if l.awaitsReaction(f) {
+			l.delay(gatherTime)
 		}
 		l.active = slices.DeleteFunc(l.active, func(other *laneFlight[Q, R]) bool { return other == f })
 	})

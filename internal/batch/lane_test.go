@@ -2,6 +2,8 @@ package batch_test
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -155,4 +157,44 @@ func TestLaneRepeatsAnOverdueBatch(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLaneDropsSurplusRequestsAndCombinesTheWithdrawals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip, reaction = 10 * time.Millisecond, 100 * time.Microsecond
+		var sizes []int
+		lane := &batch.Lane[string, struct{}]{
+			MaxSize: 10, Timeout: time.Second, RoundTrip: roundTrip,
+			Drop: func(ctx context.Context, verb string) error {
+				if verb == "acquire" && batch.OriginOf(ctx).IsAbandoned() {
+					return batch.ErrSurplus
+				}
+				return nil
+			},
+			Send: func(_ context.Context, calls []*batch.Call[string, struct{}]) {
+				sizes = append(sizes, len(calls))
+				time.Sleep(roundTrip)
+			},
+		}
+		var abandoned atomic.Bool
+		ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Abandoned: &abandoned, RoundTrip: roundTrip})
+		var requests sync.WaitGroup
+		for i, key := range []string{"b", "c", "d"} {
+			requests.Go(func() {
+				time.Sleep(reaction)
+				if _, err := lane.Do(ctx, key, "acquire"); !errors.Is(err, batch.ErrSurplus) {
+					t.Errorf("the request for %s returned %v, want it to be dropped", key, err)
+				}
+				time.Sleep(time.Duration(i) * reaction)
+				_, _ = lane.Do(ctx, key, "release")
+			})
+		}
+		_, _ = lane.Do(ctx, "a", "acquire")
+		time.Sleep(reaction)
+		abandoned.Store(true)
+		requests.Wait()
+		if want := []int{1, 3}; !slices.Equal(sizes, want) {
+			t.Errorf("the batches had %v requests, want %v", sizes, want)
+		}
+	})
 }

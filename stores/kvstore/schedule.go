@@ -213,7 +213,7 @@ func (s *scheduler) explain(j *job) error {
 	case s.drained != nil:
 		return errClosed
 	case j.isSurplus():
-		return errSurplus
+		return batching.ErrSurplus
 	case j.ctx.Err() == context.Canceled:
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):

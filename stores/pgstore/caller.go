@@ -24,11 +24,18 @@ func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
 func (s *Store) laneOf(ctx context.Context, caller *batch.Caller, o *operation) *batch.Lane[*operation, reply] {
 	return batch.For(caller, s, func() *batch.Lane[*operation, reply] {
 		return &batch.Lane[*operation, reply]{
-			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch,
+			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch, Drop: dropSurplus,
 			AllowRepeat: s.duplicates.allow, Repeat: s.sendBatch, // which skips locked rows
 			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare,
 		}
 	})
+}
+
+func dropSurplus(ctx context.Context, o *operation) error {
+	if o.verb == quorum.VerbAcquire && batch.OriginOf(ctx).IsAbandoned() {
+		return batch.ErrSurplus
+	}
+	return nil
 }
 
 // sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
