@@ -30,13 +30,17 @@ func (s *Store) discoverSlots(ctx context.Context) error {
 
 // loadFirstSlots makes attempts until one completes. Lock requests wait for it to return, so the
 // interruption of the remaining queries cannot affect them.
-func (s *Store) loadFirstSlots(ctx context.Context) error {
+func (s *Store) loadFirstSlots(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	attempt := s.loadSlotsBriefly
 	if s.closer != nil { // only the store's own client has a seedHook
 		queries := newSeedQueries(s.cluster.Options().Addrs, s.loadSlots)
-		defer queries.interrupt()
+		defer func() {
+			if err == nil {
+				queries.interrupt()
+			}
+		}()
 		attempt = queries.attempt
 	}
 	for ctx.Err() == nil {

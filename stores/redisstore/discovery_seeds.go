@@ -18,7 +18,8 @@ const (
 
 // seedQueries lets a query for the slot map outlast the attempt that sent it, and gives its response
 // to a later attempt. A silent seed therefore costs seedInterval, and a distant one is not interrupted.
-// Queries that are still pending when the discovery ends close their connections.
+// Queries that are still pending when the discovery succeeds close their connections. After a cancellation,
+// they return them to the pool, so that the next discovery needs no handshake.
 //
 // go-redis still interprets the response and does all reloads. Its option ClusterSlots would instead turn
 // off the reloads from nodes other than the seeds, and the completion of addresses without a host or port.
@@ -29,7 +30,8 @@ type seedQueries struct {
 	untried  map[string]bool // the seeds that have had no query
 	queries  map[seedQueryID]*seedQuery
 	finished chan *seedQuery
-	unread   *seedQuery // finished, but not yet given to go-redis
+	unread   *seedQuery  // finished, but not yet given to go-redis
+	unneeded atomic.Bool // set by interrupt, and read by the goroutines of the queries
 }
 
 // seedQueryID includes the command, because go-redis falls back from CLUSTER SHARDS to CLUSTER SLOTS.
@@ -108,7 +110,7 @@ func (s *seedQueries) start(ctx context.Context, q *seedQuery) {
 		select {
 		case s.finished <- q:
 		case <-ctx.Done():
-			if responded(err) { // go-redis discards the connection after any other result
+			if s.unneeded.Load() && responded(err) { // go-redis discards the connection after any other result
 				_ = q.conn.Do(detached, "ping", unwritable{}) // see closeIdleConnections
 			}
 			_ = q.conn.Close()
@@ -119,6 +121,7 @@ func (s *seedQueries) start(ctx context.Context, q *seedQuery) {
 // interrupt makes the pending queries time out if they are waiting for a response. go-redis does not
 // reveal which socket a query uses, so a seed that was dialed more than once keeps its normal timeout.
 func (s *seedQueries) interrupt() {
+	s.unneeded.Store(true)
 	for _, q := range s.queries {
 		if socket := q.seed.socket.Load(); q.ended.IsZero() && socket != nil && q.seed.dials.Load() == 1 {
 			_ = (*socket).SetReadDeadline(time.Now())

@@ -25,6 +25,7 @@ func TestNewClusterClient(t *testing.T) {
 		"waits for distant seeds":                  testDistantSeeds,
 		"queries a seed again after a timeout":     testSeedsThatRecover,
 		"queries a seed again after a disconnect":  testSeedThatRestarts,
+		"keeps the connections of a canceled call": testCanceledDiscovery,
 		"falls back to CLUSTER SLOTS":              testSeedsWithoutShards,
 		"reports that all seeds rejected it":       testRejectingSeeds,
 		"of the application skips a silent seed":   testSilentSeedOfSuppliedClient,
@@ -146,6 +147,22 @@ func testSeedThatRestarts(t *testing.T, addr string) {
 	a.Resume()
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+// Otherwise calls that are canceled sooner than a handshake takes would never succeed.
+func testCanceledDiscovery(t *testing.T, addr string) {
+	a, b := silentSeed(t, addr), silentSeed(t, addr)
+	s, done := fromDSN(t, clusterDSN(a.Addr+","+b.Addr)+patient+"&pool_size=1&pool_timeout=1h"), make(chan error, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() { done <- redisstore.DiscoverSlots(ctx, s) }() // ends with the call
+	await(t, "both queries", func() bool { return a.Traffic().RoundTrips > 0 && b.Traffic().RoundTrips > 0 })
+	cancel()
+	<-done
+	a.Resume()
+	mustStart(t, s)
+	if n := a.Traffic().Connections; n != 1 {
+		t.Errorf("the seed that responded got %d connections, want one", n)
 	}
 }
 
