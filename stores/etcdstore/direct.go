@@ -11,10 +11,11 @@ import (
 
 // The etcd client's stream interceptor logs in for every stream, and cannot be removed from the
 // application's client. This file opens streams directly, without interceptors. They still have the
-// connection's credentials, which include the auth token, and its stats handlers.
+// connection's credentials, which include the auth token, and its stats handlers, but not its default
+// call options.
 
-// directPause is how long renewals stay unary if that has worked and a new direct stream has not. A proxy
-// may require a header that the application's interceptors add.
+// directPause is how long renewals use unary calls after a new direct stream has failed and a unary call has
+// succeeded. A proxy may require a header that the application's interceptors add.
 const directPause = time.Minute
 
 // directConn is a connection whose streams skip its interceptors.

@@ -218,6 +218,26 @@ func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T
 	}
 }
 
+// The etcd client logs a warning for every unary call that fails, even if it was never sent.
+func TestCanceledRenewalMakesNoUnaryCall(t *testing.T) {
+	t.Parallel()
+	forbid := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName {
+			t.Error("the canceled renewal was repeated as a unary call")
+		}
+		return next(ctx, method, req, reply, cc, opts...)
+	}
+	proxy := testserver.NewProxy(t, newPasswordServer(t).Addr)
+	s := store(t, workerClient(t, proxy.Addr, grpc.WithChainUnaryInterceptor(forbid)))
+	proxy.Silence()
+	defer proxy.Resume()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := etcdstore.RenewLease(s, ctx, 1); !errors.Is(err, context.Canceled) {
+		t.Errorf("renewal = %v, want context.Canceled", err)
+	}
+}
+
 func TestClientWithPasswordOpensStreamsWithoutLogins(t *testing.T) {
 	t.Parallel()
 	var unary atomic.Int32
