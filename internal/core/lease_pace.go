@@ -46,39 +46,56 @@ func (l *Lease) paceQueue(now clock.Instant, p *queuePlace, a Response) time.Dur
 		*pace = queuePace{}
 		return KeepMax
 	}
-	hold := l.holderAge(a)
-	if pace.known {
+	perWaiter := max(l.observeHold(now, p, a)/2, l.roundTrip(), pauseMin)
+	pause := min(perWaiter, KeepMax) * time.Duration(1+a.Rank)
+	// Adjacent readers get their turn together, so a reader's rank matters only once it has seen others take turns.
+	mayShareTurn := l.cfg.Request.Mode == Shared && (pace.step == 0 || pace.missed > 0)
+	if a.Rank > 0 && !mayShareTurn {
+		return pause
+	}
+	withinTurn := l.claim() * 3 / 4
+	return min(pause, max(perWaiter>>(missHalving*pace.missed), withinTurn))
+}
+
+// observeHold updates the pace of p, and returns the expected duration of a hold.
+func (l *Lease) observeHold(now clock.Instant, p *queuePlace, a Response) (hold time.Duration) {
+	pace := &p.pace
+	switch {
+	case pace.known:
 		if grants := max(a.Token-pace.counter, int64(p.rank-a.Rank)); grants > 0 {
 			pace.advance(now, grants, p.rank)
 		}
 		observed := max(now.Sub(pace.movedAt), pace.step/2)
-		hold = max(observed, min(hold, ageTrust*observed))
-	} else {
-		hold = min(hold, 2*l.claim()) // the first pause ends within a turn
+		hold = max(observed, min(l.holderAge(a), ageTrust*observed))
+	case a.Rank > 0 && l.ownHold > 0:
+		hold, pace.movedAt = l.ownHold, now
+	default:
+		hold = min(l.holderAge(a), 2*l.claim()) // the first pause ends within a turn
 		pace.movedAt = now.Add(-hold)
 	}
 	pace.known, pace.counter = true, a.Token
-	pause := max(hold/2, l.roundTrip(), pauseMin)
-	if a.Rank > 0 {
-		return min(pause, KeepMax) * time.Duration(1+a.Rank)
-	}
-	withinTurn := l.claim() * 3 / 4
-	return min(pause, max(pause>>(missHalving*pace.missed), withinTurn))
+	return hold
 }
 
-// watchForReaders notices that readers have overtaken the first waiter of the silent store i. They may leave
-// the counter unchanged, so the waiter tests with each poll whether the store has dropped its entry.
-func (l *Lease) watchForReaders(now clock.Instant, i int, status placeStatus, a Response) {
+// testEntry notices a missed turn in the silent store i if readers are involved. They share turns and may
+// share tokens, so neither the rank nor the counter shows it. Each poll then tests whether the store has
+// dropped the waiter's entry.
+func (l *Lease) testEntry(now clock.Instant, i int, status placeStatus, a Response) {
 	entry, p := &l.q.entry, &l.queue.places[i]
 	if entry.tested.Has(i) && status == placeMissing {
 		p.pace.advance(now, 1, 0)
-		p.pace.counter = a.Token // paceQueue must not count the same grant again
+		p.pace.counter, p.rank = a.Token, 0 // paceQueue must not count the same grants again
 	}
 	entry.tested = entry.tested.Without(i)
-	if firstBehindReaders := status == placeBehind && a.Rank == 0 && a.Readers > 0; firstBehindReaders && a.Silent {
+	involvesReaders := l.cfg.Request.Mode == Shared || (a.Rank == 0 && a.Readers > 0)
+	if a.Silent && status == placeBehind && involvesReaders {
 		entry.tested = entry.tested.With(i)
 	}
 }
+
+// FollowHold tells a lease that has not started how long its client has just held the key. The waiters
+// ahead poll at a pace that suits that hold, and would lose their turns to a lease that polled faster.
+func (l *Lease) FollowHold(d time.Duration) { l.ownHold = d }
 
 // holderAge estimates how long the key has been held, or returns 0. The estimate is too high if the
 // holder has a slightly shorter TTL.

@@ -384,7 +384,7 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 		w.ticketAhead = l.q.entry.ticket - ticketTime(c.sent)
 	}
 	status := classify(c, a, l.q.members[i].queued, woken)
-	l.watchForReaders(now, i, status, a)
+	l.testEntry(now, i, status, a)
 	switch status {
 	case placeMissing:
 		// Our entry would rank differently there than in the other stores. A store that does this

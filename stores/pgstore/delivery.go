@@ -68,7 +68,7 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 }
 
 // MissesNotifications reports whether the latest test notification of [Store.Watch] failed to arrive.
-// The waiters of a [quorum.Locker] then poll often enough to notice their turns. Once two tests in a row
+// The waiters of a [quorum.Locker] then poll more often. Once two tests in a row
 // have failed, it also returns advice, which the Locker reports as [quorum.EventAdvice].
 func (s *Store) MissesNotifications() (misses bool, advice error) {
 	state := s.delivery.state.Load()

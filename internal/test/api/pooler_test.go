@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -318,6 +319,35 @@ func TestArrivingReadersDoNotStarveAWriterBehindAPooler(t *testing.T) {
 			if waited := timedLock()(t, writer, 0); waited > 5*hold {
 				t.Errorf("waited %v, want at most 5 holds", waited)
 			}
+		}
+	})
+}
+
+// One writer holds the key for about a second at a time, and twenty readers for 10 ms.
+func TestPooledReadersUseTheirCommonTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		busy, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		var mu sync.Mutex
+		var waits []time.Duration
+		newPoolerServer().runPooled(t, 21, func(i int, locks *quorum.Locker) {
+			random := rand.New(rand.NewPCG(1, uint64(i)))
+			for busy.Err() == nil {
+				if i == 0 {
+					timedLock()(t, locks, time.Duration(700+random.IntN(600))*time.Millisecond)
+					continue
+				}
+				time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
+				waited := timedLock(quorum.Shared())(t, locks, 10*time.Millisecond)
+				mu.Lock()
+				waits = append(waits, waited)
+				mu.Unlock()
+			}
+		})
+		slices.Sort(waits)
+		median, longest := waits[len(waits)/2], waits[len(waits)-1]
+		if median > time.Second || longest > 4*time.Second {
+			t.Errorf("the median wait is %v and the longest %v, want at most 1s and 4s", median, longest)
 		}
 	})
 }

@@ -33,8 +33,8 @@ func pollsBehindPooler(p primitive) intendedChange {
 		where:     func(w workload) bool { return w.wakeup == pooler },
 		outcome:   requests,
 		factor:    1.7,
-		reason:    "Waiters that get no notifications poll often enough to notice their turns.",
-		note:      "A contended call sends more requests",
+		reason:    "Waiters that get no notifications poll more often, so that a released lock is not left unused.",
+		note:      "A contended call usually sends up to 1.7 times as many requests",
 	}
 }
 
