@@ -30,7 +30,7 @@ type Call[Q, R any] struct {
 	// Only a Lane uses these fields.
 	original *Call[Q, R] // of which this call is a repeat
 	early    chan R      // receives the response to a repeat
-	resolved bool        // by a repeat; guarded like flight
+	resolved bool        // it or its repeat has a result; guarded like flight
 }
 
 // Batcher groups requests of type Q, whose responses have type R. It is safe for

@@ -24,7 +24,7 @@ type Lane[Q, R any] struct {
 	// not block all of its keys. Its errors are ignored. The first batch continues, because the server may only
 	// be slow. AllowRepeat selects the calls, before any of them returns. It must not block.
 	Repeat      func(ctx context.Context, calls []*Call[Q, R])
-	AllowRepeat func(ctx context.Context, request Q) bool
+	AllowRepeat func(Q) bool
 	// Drop, if set, returns an error for a request that is no longer worth sending. It must not block.
 	Drop func(ctx context.Context, request Q) error
 
@@ -33,6 +33,7 @@ type Lane[Q, R any] struct {
 	ready   time.Time           // nothing is sent until then
 	settled bool                // ready includes settleTime for the next batch
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
+	doubled []*laneFlight[Q, R] // the batches in flight that have a repeat, and those repeats
 	claims  int                 // on the second connection; see ClaimSecond
 	fastest time.Duration       // unlike an average, not raised by blocked requests
 	timer   *time.Timer         // runs while hasWork is true
@@ -57,6 +58,9 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 			l.delay(OriginOf(ctx).WaveDelay())
 		}
 		l.queue = append(l.queue, c)
+		if OriginOf(ctx).IsAbandoned() {
+			l.cancelOvertaken()
+		}
 	})
 	OriginOf(ctx).Wave.Arrive(key, l.endWaveDelay)
 	select {
@@ -165,8 +169,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		l.repeat(oldest)
 		return 0
 	default:
-		pending := slices.DeleteFunc(slices.Clone(oldest.calls), func(c *Call[Q, R]) bool { return c.resolved })
-		l.start(pending) // another request for the same row would block the second connection too
+		l.start(oldest.unresolved()) // another request for the same row would block the second connection too
 	}
 	return min(overdue, Stalled(l.Timeout)-age) // nothing signals a change of HasSpare
 }
@@ -198,24 +201,6 @@ func (l *Lane[Q, R]) dropUnneeded() {
 	l.queue = needed
 }
 
-// repeat sends copies of the calls of an overdue batch. l.mu must be held.
-func (l *Lane[Q, R]) repeat(overdue *laneFlight[Q, R]) {
-	overdue.repeatable = false
-	var copies []*Call[Q, R]
-	for _, c := range overdue.calls {
-		if c.ctx.Err() == nil && l.AllowRepeat(c.ctx, c.Request) {
-			copies = append(copies, &Call[Q, R]{Request: c.Request, ctx: c.ctx, key: c.key, done: make(chan struct{}), original: c})
-		}
-	}
-	if len(copies) == 0 {
-		return
-	}
-	f := &laneFlight[Q, R]{flight: &flight[Q, R]{calls: copies}, began: time.Now()}
-	f.ctx, f.cancel = sharedContext(overdue.calls) // outlasts the first batch, because a cancellation costs the connection
-	l.active = append(l.active, f)
-	go l.run(f, l.Repeat) // exits with Repeat, by the deadline of the calls
-}
-
 // awaitsReaction reports whether the next batch should wait until the caller has seen the responses to f.
 // After a grant, a waiter abandons its queued requests, and releases its other keys together. l.mu must be held.
 func (l *Lane[Q, R]) awaitsReaction(f *laneFlight[Q, R]) bool {
@@ -226,19 +211,15 @@ func (l *Lane[Q, R]) awaitsReaction(f *laneFlight[Q, R]) bool {
 func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call[Q, R])) {
 	send(f.ctx, f.calls)
 	l.update(func() {
-		for _, c := range f.calls {
-			if c.original != nil && c.Err == nil {
-				c.original.resolved = true
-				c.original.early <- c.Response
-			}
-		}
+		f.resolve()
 		if took := time.Since(f.began); f.calls[0].Err == nil && (l.fastest == 0 || took < l.fastest) {
 			l.fastest = took
 		}
 		if l.awaitsReaction(f) {
 			l.delay(gatherTime)
 		}
-		l.active = slices.DeleteFunc(l.active, func(other *laneFlight[Q, R]) bool { return other == f })
+		ended := func(other *laneFlight[Q, R]) bool { return other == f }
+		l.active, l.doubled = slices.DeleteFunc(l.active, ended), slices.DeleteFunc(l.doubled, ended)
 	})
 	f.finish()
 }

@@ -133,7 +133,7 @@ func TestLaneRepeatsAnOverdueBatch(t *testing.T) {
 			lane := &batch.Lane[time.Duration, struct{}]{
 				MaxSize: 10, Timeout: timeout, RoundTrip: roundTrip,
 				HasSpare:    func() bool { return !test.noSpare },
-				AllowRepeat: func(context.Context, time.Duration) bool { return !test.unsafe },
+				AllowRepeat: func(time.Duration) bool { return !test.unsafe },
 				Send:        func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) { time.Sleep(calls[0].Request) },
 				Repeat: func(_ context.Context, calls []*batch.Call[time.Duration, struct{}]) {
 					repeats.Add(1)
@@ -196,5 +196,55 @@ func TestLaneDropsSurplusRequestsAndCombinesTheWithdrawals(t *testing.T) {
 		if want := []int{1, 3}; !slices.Equal(sizes, want) {
 			t.Errorf("the batches had %v requests, want %v", sizes, want)
 		}
+	})
+}
+
+func TestSlowerCopyOfABatchBlocksNothingAndEndsWithItsCaller(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
+	for _, hung := range []string{"original", "repeat"} {
+		synctest.Test(t, func(t *testing.T) {
+			var running atomic.Int32
+			send := func(which string) func(context.Context, []*batch.Call[int, int]) {
+				return func(ctx context.Context, calls []*batch.Call[int, int]) {
+					running.Add(1)
+					defer running.Add(-1)
+					if which == hung && len(calls) > 1 {
+						<-ctx.Done()
+					} else {
+						time.Sleep(roundTrip)
+					}
+				}
+			}
+			lane := &batch.Lane[int, int]{
+				MaxSize: 10, Timeout: 2 * time.Second, Send: send("original"), Repeat: send("repeat"),
+				HasSpare: func() bool { return true }, AllowRepeat: func(int) bool { return true },
+			}
+			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b"), Abandoned: new(atomic.Bool)}
+			ctx := batch.WithOrigin(t.Context(), origin)
+			go func() { _, _ = lane.Do(ctx, "a", 0) }() // exits with the faster copy
+			_, _ = lane.Do(ctx, "b", 0)
+			began := time.Now()
+			_, _ = lane.Do(ctx, "a", 0)
+			if took := time.Since(began); took > 5*roundTrip {
+				t.Errorf("a request took %v behind the hung %s", took, hung)
+			}
+			origin.Abandoned.Store(true)
+			_, _ = lane.Do(ctx, "b", 0)
+			if synctest.Wait(); running.Load() != 0 {
+				t.Errorf("the hung %s outlasts the withdrawal", hung)
+			}
+		})
+	}
+}
+
+func TestWaveStopsWaitingForAKeyThatNeverArrives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		origin := batch.Origin{Wave: batch.NewWave("a", "parked")}
+		time.Sleep(time.Second)
+		origin.Wave.Arrive("a", func() { t.Error("the wave kept a late request") })
+		if d := origin.WaveDelay(); d != 0 {
+			t.Errorf("requests are still delayed by %v", d)
+		}
+		origin.Wave.Arrive("parked", func() {})
 	})
 }

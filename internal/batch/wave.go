@@ -3,20 +3,26 @@ package batch
 import (
 	"runtime"
 	"sync"
+	"time"
 )
 
 // Wave tells stores when a [Caller] has submitted all the requests that it starts together, so that they
 // need not wait for a timer. It counts keys across all stores, because not every key reaches every store.
 // A nil Wave is complete.
 type Wave struct {
+	began time.Time
+
 	mu      sync.Mutex
 	missing map[string]bool
 	sends   []func()
 }
 
+// waveLimit ends a wave that lacks a key, for example because its lease is parked.
+const waveLimit = 10 * gatherTime
+
 // NewWave returns a wave that is complete once each of the keys has arrived.
 func NewWave(keys ...string) *Wave {
-	w := &Wave{missing: make(map[string]bool, len(keys))}
+	w := &Wave{began: time.Now(), missing: make(map[string]bool, len(keys))}
 	for _, key := range keys {
 		w.missing[key] = true
 	}
@@ -26,7 +32,7 @@ func NewWave(keys ...string) *Wave {
 // Arrive records that a store has queued a request for key, or that there will be none. The arrival that
 // completes the wave calls its own send and those of the earlier arrivals. Later arrivals have no effect.
 func (w *Wave) Arrive(key string, send func()) {
-	if w == nil {
+	if w.isComplete() {
 		return
 	}
 	w.mu.Lock()
@@ -48,7 +54,7 @@ func (w *Wave) Arrive(key string, send func()) {
 }
 
 func (w *Wave) isComplete() bool {
-	if w == nil {
+	if w == nil || time.Since(w.began) > waveLimit {
 		return true
 	}
 	w.mu.Lock()

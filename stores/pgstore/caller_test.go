@@ -31,13 +31,15 @@ func TestCallerCompletesRequestsThatEveryBatchSkips(t *testing.T) {
 	all.Wait()
 }
 
-func TestLateCopyOfARepeatedRequestIsNotGranted(t *testing.T) {
+func TestLateCopyOfARepeatedPollGetsNoTurn(t *testing.T) {
 	s, _, _ := fresh(t)
 	r := newRequest("k#1", owner())
-	r.Wait, r.Keep, r.Claim = quorum.WaitTake, time.Second, time.Second
+	r.Wait, r.Keep, r.Claim = quorum.WaitQueue, time.Second, time.Second
 	s.NoteRepeat(r)
-	mustAcquire(t, s, r)
-	mustRelease(t, s, r)
+	if _, err := s.Acquire(t.Context(), r); quorum.OutcomeOf(err) != quorum.OutcomeReady {
+		t.Fatalf("Acquire = %v, want a turn", err)
+	}
+	_ = s.Release(t.Context(), r) // finds no vote
 	if _, err := s.Acquire(t.Context(), r); quorum.OutcomeOf(err) != quorum.OutcomeContended {
 		t.Errorf("Acquire after the release = %v, want a rejection", err)
 	}

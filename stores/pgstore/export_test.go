@@ -54,5 +54,5 @@ func (s *Store) SkipRetestPause() { s.delivery.retestAt.Store(0) }
 
 // NoteRepeat records that an Acquire has been sent twice.
 func (s *Store) NoteRepeat(r quorum.Request) {
-	s.duplicates.allow(context.Background(), &operation{quorum.VerbAcquire, r})
+	s.duplicates.allow(&operation{quorum.VerbAcquire, r})
 }

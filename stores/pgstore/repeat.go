@@ -1,31 +1,26 @@
 package pgstore
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/request"
 )
 
-// duplicates records the owners whose requests a [batch.Lane] has repeated. The slower copy may arrive after
-// the owner's later requests, so these owners get the precautions of [quorum.Limits.Doubles]: no response
-// rules out a vote, and a release leaves a tombstone.
+// duplicates records the owners whose requests a lane has repeated. The slower copy may arrive after
+// the owner's later requests, and put it back in the queue. No response to these owners therefore rules out
+// an entry, and their releases leave tombstones.
 type duplicates struct {
 	owners sync.Map // from quorum.OwnerID to the time of its latest repeat
 }
 
 // allow reports whether o may be repeated, and if so records its owner for the lifetime of a tombstone.
 //
-// A rejected single attempt would need an additional release, whereas a waiter sends one in any case. The
-// second copy of a release finds no vote, which a holder would take for the loss of its lock.
-func (d *duplicates) allow(ctx context.Context, o *operation) bool {
-	waits := o.verb == quorum.VerbAcquire && request.Queued(&o.Request)
-	withdraws := o.verb == quorum.VerbRelease && batch.OriginOf(ctx).IsAbandoned()
-	if !waits && !withdraws {
+// Only a poll of the queue may, because it never creates a vote. The protocol must know of every request that
+// could restore a lost vote, and would not know of a late copy.
+func (d *duplicates) allow(o *operation) bool {
+	if o.verb != quorum.VerbAcquire || o.Kind != quorum.KindNew || o.Wait != quorum.WaitQueue {
 		return false
 	}
 	id, now := o.Owner.ID, time.Now()

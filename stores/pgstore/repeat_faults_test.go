@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
-func TestWaiterGetsASlotWhileItsBatchIsDelayedAndLeavesNoVote(t *testing.T) {
+func TestWaiterGetsASlotAlthoughItsPollsAreLost(t *testing.T) {
 	t.Parallel()
 	const n = 8
 	const callLimit = 2 * time.Minute
@@ -48,51 +47,40 @@ func TestWaiterGetsASlotWhileItsBatchIsDelayedAndLeavesNoVote(t *testing.T) {
 		held[key] = lease
 	}
 
-	// The slots of the delayed batch become free before the server sees either copy. No other slot does.
-	var freed []string
-	delay := newBatchDelay(t, func(batch []byte) {
+	// The slots of the lost batch become free. No other slot does.
+	lossy := poolThatLosesPolls(t, func(batch []byte) {
 		for key, lease := range held {
 			if bytes.Contains(batch, hex.AppendEncode(nil, []byte(key))) {
-				freed = append(freed, key)
 				if err := lease.Release(ctx); err != nil {
 					t.Errorf("Release of %s: %v", key, err)
 				}
 			}
 		}
 	})
-	defer delay.end()
-	waiter := newLocker(delay.pool)
+	waiter := newLocker(lossy)
 	slots, err := waiter.Slots("jobs", n)
 	check("Slots", err)
 	slot, err := slots.Acquire(ctx)
-	check("Acquire while the batch is delayed", err)
+	check("Acquire", err)
 	check("Release of the slot", slot.Release(ctx))
 
-	delay.end()
-	await(t, "the response to the delayed batch", delay.responded.Load)
 	check("Close", waiter.Close(ctx))
-	for _, key := range freed {
-		if one[bool](t, admin, "select coalesce(cardinality(owners), 0) > 0 from "+schema+".lock where name = $1", []byte(key)) {
-			t.Errorf("the delayed batch left a vote for %s", key)
-		}
-	}
+	await(t, "the lost batch to give up its connection", func() bool { return lossy.Stat().AcquiredConns() == 0 })
 }
 
-// batchDelay delays the first batch of queued acquisitions on the connections of pool, until end is called.
-type batchDelay struct {
-	pool      *pgxpool.Pool
-	end       func()
-	responded atomic.Bool // the server has responded to the delayed batch
-
-	first   sync.Once
-	onDelay func(batch []byte) // returns before any such batch is sent
-	ended   <-chan struct{}
-}
-
-func newBatchDelay(t *testing.T, onDelay func(batch []byte)) *batchDelay {
+// poolThatLosesPolls returns a pool that never delivers its first batch of polls, and passes it to onLoss.
+func poolThatLosesPolls(t *testing.T, onLoss func(batch []byte)) *pgxpool.Pool {
 	t.Helper()
-	delaying, end := context.WithCancel(t.Context())
-	d := &batchDelay{end: end, ended: delaying.Done(), onDelay: onDelay}
+	var first sync.Once
+	loses := func(message []byte) (lost bool) {
+		if bytes.Contains(message, []byte("queue,queue")) { // in the argument p_waits of batch_v2
+			first.Do(func() {
+				lost = true
+				onLoss(message)
+			})
+		}
+		return lost
+	}
 	config, err := pgxpool.ParseConfig(shared(t).URL())
 	if err != nil {
 		t.Fatal(err)
@@ -103,40 +91,24 @@ func newBatchDelay(t *testing.T, onDelay func(batch []byte)) *batchDelay {
 		if err != nil {
 			return nil, err
 		}
-		return &batchDelayConn{Conn: c, delay: d}, nil
+		return lossyConn{c, loses}, nil
 	}
-	if d.pool, err = pgxpool.NewWithConfig(t.Context(), config); err != nil {
+	p, err := pgxpool.NewWithConfig(t.Context(), config)
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(d.pool.Close)
-	return d
+	t.Cleanup(p.Close)
+	return p
 }
 
-type batchDelayConn struct {
+type lossyConn struct {
 	net.Conn
-	delay    *batchDelay
-	sentLate atomic.Bool
+	loses func(message []byte) bool
 }
 
-func (c *batchDelayConn) Write(b []byte) (int, error) {
-	isFirst := false
-	if bytes.Contains(b, []byte("take,take")) { // in the argument p_waits of batch_v2
-		c.delay.first.Do(func() {
-			isFirst = true
-			c.delay.onDelay(b)
-		})
-	}
-	if isFirst {
-		<-c.delay.ended
-		c.sentLate.Store(true)
+func (c lossyConn) Write(b []byte) (int, error) {
+	if c.loses(b) {
+		return len(b), nil
 	}
 	return c.Conn.Write(b)
-}
-
-func (c *batchDelayConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if n > 0 && c.sentLate.Load() {
-		c.delay.responded.Store(true)
-	}
-	return n, err
 }

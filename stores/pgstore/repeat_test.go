@@ -3,30 +3,21 @@ package pgstore
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/batch"
 )
 
-func TestOnlyRequestsOfWaitersAreRepeated(t *testing.T) {
-	for name, test := range map[string]struct {
-		verb            quorum.Verb
-		wait            quorum.WaitKind
-		abandoned, want bool
-	}{
+func TestOnlyPollsAreRepeated(t *testing.T) {
+	for name, o := range map[string]*operation{
+		"poll":                {quorum.VerbAcquire, quorum.Request{Wait: quorum.WaitQueue}},
+		"attempt of a waiter": {quorum.VerbAcquire, quorum.Request{Wait: quorum.WaitTake}},
 		"single attempt":      {verb: quorum.VerbAcquire},
-		"waiter":              {verb: quorum.VerbAcquire, wait: quorum.WaitTake, want: true},
-		"release of a holder": {verb: quorum.VerbRelease},
-		"withdrawal":          {verb: quorum.VerbRelease, abandoned: true, want: true},
+		"release":             {quorum.VerbRelease, quorum.Request{Wait: quorum.WaitQueue}},
 	} {
-		origin := batch.Origin{Caller: new(batch.Caller), Abandoned: new(atomic.Bool)}
-		origin.Abandoned.Store(test.abandoned)
-		o := &operation{test.verb, quorum.Request{Wait: test.wait}}
-		if got := new(duplicates).allow(batch.WithOrigin(t.Context(), origin), o); got != test.want {
+		if got := new(duplicates).allow(o); got != (name == "poll") {
 			t.Errorf("%s: repeated = %v", name, got)
 		}
 	}
@@ -35,7 +26,7 @@ func TestOnlyRequestsOfWaitersAreRepeated(t *testing.T) {
 func TestRepeatedRequestMayStillArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var d duplicates
-		o := &operation{quorum.VerbAcquire, quorum.Request{Wait: quorum.WaitTake, MaxTTL: time.Minute}}
+		o := &operation{quorum.VerbAcquire, quorum.Request{Wait: quorum.WaitQueue, MaxTTL: time.Minute}}
 		check := func(when string, mayArrive bool) {
 			a, err := d.qualify(o, reply{clean: true}, quorum.Undelivered(context.DeadlineExceeded))
 			unknown := quorum.OutcomeOf(err) == quorum.OutcomeUnknown
@@ -45,7 +36,7 @@ func TestRepeatedRequestMayStillArrive(t *testing.T) {
 		}
 		check("before a repeat", false)
 		for range 2 {
-			d.allow(t.Context(), o)
+			d.allow(o)
 			time.Sleep(50 * time.Second)
 			check("after a repeat", true)
 		}
