@@ -334,7 +334,9 @@ func TestPooledReadersUseTheirCommonTurn(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
 			for busy.Err() == nil {
 				if i == 0 {
+					outer := must(t, locks, "outer") // its release must not hide that of the key
 					timedLock()(t, locks, time.Duration(700+random.IntN(600))*time.Millisecond)
+					_ = outer.Release(t.Context())
 					continue
 				}
 				time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
