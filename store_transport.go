@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/driver"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
@@ -133,7 +134,7 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 // reply converts a store's response for the driver. If the server has already responded as another
 // member, this member's vote is discarded.
 func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []Vote, err error) driver.Reply {
-	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err)}
+	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err), Dropped: errors.Is(err, batch.ErrSurplus)}
 	a.Settled = verb == core.Acquire && t.set.shape.Nested() && settled(t.set.members[store], nested)
 	a.Silent = a.Outcome == core.Contended && missesNotifications(t.set.members[store])
 	if a.Outcome == core.Mismatch {
@@ -145,7 +146,7 @@ func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []V
 			err = duplicateError(t.set.members[store], t.set.members[of])
 		}
 	}
-	if t.onResponse != nil {
+	if t.onResponse != nil && !r.Dropped {
 		t.onResponse(store, err, nested)
 	}
 	r.Response, r.Err = a, err

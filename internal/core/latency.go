@@ -87,6 +87,9 @@ func (h *Health) RecordSent(now clock.Instant, i int) {
 	s.outstanding++
 }
 
+// RecordDropped records that a call to store i has ended without contacting the server.
+func (h *Health) RecordDropped(i int) { h.stores[i].outstanding-- }
+
 // RecordResult records that a call to store i completed after took, and whether its outcome was definite.
 func (h *Health) RecordResult(now clock.Instant, i int, took time.Duration, definite bool) {
 	s := &h.stores[i]

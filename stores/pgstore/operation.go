@@ -75,8 +75,8 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 	case s.batchable(o):
 		a, err = s.batcher.Do(ctx, o.Key, o)
 	}
-	if errors.Is(err, batch.ErrSurplus) { // a failure would count against the store's health
-		return quorum.Grant{}, &quorum.RefusedError{Outcome: quorum.OutcomeContended, Reason: err.Error()}
+	if errors.Is(err, batch.ErrSurplus) { // a failure would look like an outage
+		return quorum.Grant{}, fmt.Errorf("%w: %w", &quorum.RefusedError{Outcome: quorum.OutcomeContended}, err)
 	}
 	return s.finish(ctx, o, a, err)
 }

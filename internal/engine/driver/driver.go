@@ -26,6 +26,7 @@ type Reply struct {
 	Votes    any // for a nested set: its members' responses
 	Err      error
 	Healthy  bool // the store is working, regardless of the outcome
+	Dropped  bool // the request was no longer needed and never sent, so the reply says nothing about the server
 }
 
 // Owner is the object that a machine belongs to, such as a lease. It handles the machine's notices

@@ -78,7 +78,7 @@ func (d *Driver) FinishLater(s Sent, reply func() Reply) {
 func (d *Driver) onResponse(s Sent, r Reply) (next job, ok bool) {
 	return d.step(func(now clock.Instant) {
 		if latency := s.config.Latency; latency != nil {
-			latency.recordResult(now, s, r.Healthy)
+			latency.recordResult(now, s, r)
 		}
 		if s.config != d.config.Load() {
 			return // see Reconfigure

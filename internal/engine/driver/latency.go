@@ -29,13 +29,16 @@ func (l *Latency) recordSent(s Sent) {
 	}
 }
 
-func (l *Latency) recordResult(now clock.Instant, s Sent, healthy bool) {
+func (l *Latency) recordResult(now clock.Instant, s Sent, r Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s.lingers {
-		l.estimates.RecordLingered(now, s.Store, healthy)
-	} else {
-		l.estimates.RecordResult(now, s.Store, now.Sub(s.At), healthy)
+	switch {
+	case s.lingers:
+		l.estimates.RecordLingered(now, s.Store, r.Healthy)
+	case r.Dropped:
+		l.estimates.RecordDropped(s.Store)
+	default:
+		l.estimates.RecordResult(now, s.Store, now.Sub(s.At), r.Healthy)
 	}
 }
 
