@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20261230035224-f63259c02e56
+	github.com/quorumlock/quorum v0.0.0-20261230080611-03ccca2d7117
 	golang.org/x/sync v0.22.0
 )
 
