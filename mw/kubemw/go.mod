@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/quorumlock/quorum v0.0.0-20261230080611-03ccca2d7117
+	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
 	k8s.io/klog/v2 v2.140.0

@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261230080611-03ccca2d7117
+	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
 )
 
 require (

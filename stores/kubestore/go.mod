@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230080611-03ccca2d7117
+	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2
