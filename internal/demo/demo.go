@@ -1,5 +1,5 @@
 // Package demo runs workers that contend for a lock while its stores fail, and checks that no two
-// workers hold it at the same time.
+// workers hold it at the same time. [Story] shows each guarantee once, and [Run] injects random faults.
 // Frozen: released modules import this package. See "Frozen packages" in CONTRIBUTING.md.
 package demo
 
@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 )
 
 // The demo uses short TTLs, so that restarted stores vote again, and lost locks are
 // noticed, within seconds.
 const (
-	lockKey = "quorum-demo"
+	lockKey = "quorum-demo" // the story needs a key for which clients query store a first
 	lockTTL = time.Second
 )
 
@@ -40,18 +41,24 @@ type Config struct {
 // demo is one run of the demo.
 type demo struct {
 	Config
+	clock  clock.Clock
 	nodes  *nodes // nil if the user supplied the stores
 	guard  *guard
 	screen *screen
 	fail   context.CancelCauseFunc // ends the demo early, with an error
 }
 
-// Run runs a demo and writes what happens to out.
-func Run(ctx context.Context, out io.Writer, c Config) error {
-	d := &demo{Config: c, guard: &guard{}, screen: newScreen(out)}
+// Run runs a demo with random faults and writes what happens to out.
+func Run(ctx context.Context, out io.Writer, c Config) error { return run(ctx, out, c, clock.System()) }
+
+func run(ctx context.Context, out io.Writer, c Config, now clock.Clock) error {
+	d := &demo{Config: c, clock: now, guard: &guard{}, screen: newScreen(out)}
 	stores := "your stores"
 	if c.Open == nil {
-		d.nodes = startNodes()
+		d.nodes = startNodes(d.clock, "a", "b", "c", "d", "e")
+		for _, n := range d.nodes.list {
+			n.onRecovery = func() { d.screen.event("store %s left quarantine; tokens skip any that it may have issued", n.Name()) }
+		}
 		d.Open, d.MaxTTL = d.nodes.open, lockTTL
 		stores = fmt.Sprintf("%d in-memory stores", len(d.nodes.list))
 		if err := d.initStores(ctx); err != nil {
@@ -72,7 +79,7 @@ func (d *demo) locker(ctx context.Context) (*quorum.Locker, error) {
 		return nil, err
 	}
 	return quorum.New(store, quorum.TTL(lockTTL), quorum.MaxTTL(d.MaxTTL), quorum.CallLimit(d.CallLimit),
-		quorum.Backoff(10*time.Millisecond, 100*time.Millisecond))
+		quorum.WithClock(d.clock), quorum.Backoff(10*time.Millisecond, 100*time.Millisecond))
 }
 
 func (d *demo) initStores(ctx context.Context) error {
@@ -114,22 +121,9 @@ func (d *demo) contend(ctx context.Context) error {
 // printSummary prints the guard's counts, and returns an error if the demo failed.
 func (d *demo) printSummary() error {
 	r := d.guard.report()
-	d.screen.done()
 	d.screen.line("")
-	failures := "no stores killed"
-	if d.nodes != nil {
-		failures = fmt.Sprintf("%d stores killed, %d restarted empty", d.nodes.killed, d.nodes.restarted)
-	}
-	d.screen.line("%d acquisitions, %d attempts without a quorum, %d locks lost; %s", r.held, r.outages, r.lost, failures)
-	d.screen.line("overlaps: %d", r.overlaps)
-	switch {
-	case r.held == 0:
-		d.screen.line("tokens strictly increasing: no tokens were issued")
-	case r.outOfOrder == 0:
-		d.screen.line("tokens strictly increasing: yes (%d tokens)", r.held)
-	default:
-		d.screen.line("tokens strictly increasing: NO (%d of %d)", r.outOfOrder, r.held)
-	}
+	d.screen.counts(r, d.nodes)
+	d.screen.verdict(r)
 	switch {
 	case r.overlaps > 0 || r.outOfOrder > 0:
 		return fmt.Errorf("%w: two workers held the lock at the same time, or a token did not increase; please report this with seed %d", ErrFailed, d.Seed)

@@ -2,11 +2,17 @@ package demo
 
 import "sync"
 
-// guard represents the protected resource. Workers enter it with their fencing tokens while they
-// consider themselves the holder.
+// claim is the part of a lease that the guard checks.
+type claim interface {
+	Token() int64
+	Err() error
+}
+
+// guard checks that no two leases are valid at the same time, and that their tokens increase. A
+// worker that a busy machine delays past its TTL has lost the lock, which breaks no guarantee.
 type guard struct {
 	mu     sync.Mutex
-	holder int // 0 if there is none
+	holder claim // the latest entry; nil before the first
 	token  int64
 	seen   guardReport
 }
@@ -14,32 +20,28 @@ type guard struct {
 // guardReport counts what happened.
 type guardReport struct {
 	held       int // entries
-	overlaps   int // entries while another worker was inside
+	overlaps   int // entries while the previous lease was valid
 	outOfOrder int // entries with a token that is not above all earlier ones
 	lost       int
 	outages    int
 }
 
-func (g *guard) enter(worker int, token int64) {
+// enter records a new lease, unless it has already ended.
+func (g *guard) enter(c claim) (valid bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if c.Err() != nil {
+		return false
+	}
 	g.seen.held++
-	if g.holder != 0 {
+	if g.holder != nil && g.holder.Err() == nil {
 		g.seen.overlaps++
 	}
-	if token <= g.token {
+	if c.Token() <= g.token {
 		g.seen.outOfOrder++
 	}
-	g.holder, g.token = worker, max(g.token, token)
-}
-
-// leave records that a worker has left, unless another has already replaced it.
-func (g *guard) leave(worker int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.holder == worker {
-		g.holder = 0
-	}
+	g.holder, g.token = c, max(g.token, c.Token())
+	return true
 }
 
 func (g *guard) lost()   { g.count(func(r *guardReport) { r.lost++ }) }

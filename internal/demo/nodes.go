@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -15,28 +18,26 @@ import (
 // on restart. Package storetest can inject such faults too, but is slow to build.
 type node struct {
 	*memstore.Store
-	down    atomic.Bool // read by workers; the other fields belong to the goroutine that injects faults
-	starts  int
-	changed time.Time // when it was last killed or restarted
+	down        atomic.Bool
+	restartedAt time.Time // belongs to the goroutine that injects faults
+	onRecovery  func()    // called when a client ends the quarantine; may be nil
+
+	mu          sync.Mutex
+	quarantined bool
 }
 
 var errDown = quorum.Undelivered(errors.New("the store is down"))
 
-func (n *node) stop() {
-	n.down.Store(true)
-	n.changed = time.Now()
+func (n *node) isQuarantined() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.quarantined
 }
 
-func (n *node) start() {
-	n.Restart(false)
-	n.down.Store(false)
-	n.changed = time.Now()
-	n.starts++
-}
-
-// unavailable reports whether the node is down, or may still be in quarantine.
+// unavailable reports whether the node is down or quarantined. A restart counts for a minimum time,
+// so that a seed's faults rarely depend on how soon a client ends the quarantine.
 func (n *node) unavailable() bool {
-	return n.down.Load() || (n.starts > 0 && time.Since(n.changed) < lockTTL+500*time.Millisecond)
+	return n.down.Load() || n.isQuarantined() || time.Since(n.restartedAt) < lockTTL+500*time.Millisecond
 }
 
 func (n *node) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
@@ -60,6 +61,13 @@ func (n *node) Release(ctx context.Context, r quorum.Request) error {
 	return n.Store.Release(ctx, r)
 }
 
+func (n *node) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
+	if n.down.Load() {
+		return quorum.State{}, errDown
+	}
+	return n.Store.Inspect(ctx, r)
+}
+
 func (n *node) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
 	if n.down.Load() {
 		return quorum.Step{}, errDown
@@ -71,7 +79,16 @@ func (n *node) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) erro
 	if n.down.Load() {
 		return errDown
 	}
-	return n.Store.Raise(ctx, r, o)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.Store.Raise(ctx, r, o); err != nil {
+		return err
+	}
+	if n.quarantined && n.onRecovery != nil {
+		n.onRecovery()
+	}
+	n.quarantined = false
+	return nil
 }
 
 // nodes are the stores of the demo. One goroutine kills and restarts them.
@@ -80,12 +97,32 @@ type nodes struct {
 	killed, restarted int
 }
 
-func startNodes() *nodes {
+func startNodes(c clock.Clock, names ...string) *nodes {
 	all := &nodes{}
-	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		all.list = append(all.list, &node{Store: memstore.New(name)})
+	for _, name := range names {
+		all.list = append(all.list, &node{Store: memstore.New(name, memstore.Forgetful(), memstore.WithClock(c))})
 	}
 	return all
+}
+
+func (all *nodes) kill(n *node) {
+	n.down.Store(true)
+	all.killed++
+}
+
+func (all *nodes) restartEmpty(n *node) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.Restart(false)
+	n.quarantined, n.restartedAt = true, time.Now()
+	n.down.Store(false)
+	all.restarted++
+}
+
+// isFromQuarantine reports whether a vote is that of a quarantined node. Such a node records a lease
+// that already has a quorum, but takes no part in granting it. all is nil if the user supplied the stores.
+func (all *nodes) isFromQuarantine(v quorum.Vote) bool {
+	return all != nil && slices.ContainsFunc(all.list, func(n *node) bool { return n.Name() == v.Store && n.isQuarantined() })
 }
 
 // open combines the nodes for one worker.
@@ -108,15 +145,12 @@ func (all *nodes) injectFaults(ctx context.Context, random *rand.Rand, screen *s
 		n := all.list[random.IntN(len(all.list))]
 		switch {
 		case n.down.Load():
-			n.start()
-			all.restarted++
-			screen.event("store %s restarted without its data", n.Name())
+			all.restartEmpty(n)
+			screen.event("store %s restarted without its data and is quarantined: it cannot vote", n.Name())
 		case !n.unavailable() && all.unavailable() < (len(all.list)-1)/2:
-			n.stop()
-			all.killed++
+			all.kill(n)
 			screen.event("store %s killed", n.Name())
 		}
-		screen.setNodes(all.states())
 	}
 }
 
@@ -128,21 +162,4 @@ func (all *nodes) unavailable() int {
 		}
 	}
 	return count
-}
-
-// states shows each node as an uppercase letter, a lowercase letter while quarantined, or a cross
-// while down.
-func (all *nodes) states() string {
-	text := ""
-	for i, n := range all.list {
-		switch {
-		case n.down.Load():
-			text += "✗"
-		case n.unavailable():
-			text += string(rune('a' + i))
-		default:
-			text += string(rune('A' + i))
-		}
-	}
-	return text
 }

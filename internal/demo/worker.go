@@ -1,9 +1,11 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +22,8 @@ const (
 	closeLimit = 6 * time.Second
 )
 
+var errExpiring = errors.New("the lease is about to expire")
+
 // worker repeatedly acquires the lock through a dedicated Locker.
 type worker struct {
 	*demo
@@ -35,11 +39,10 @@ func (w *worker) run(ctx context.Context) {
 		_ = w.locker.Close(closing)
 	}()
 	for ctx.Err() == nil {
-		began := time.Now()
 		lease, err := w.locker.Acquire(ctx, lockKey, quorum.Wait(attemptWait))
 		switch {
 		case err == nil:
-			w.hold(ctx, lease, time.Since(began))
+			w.hold(ctx, lease)
 		case ctx.Err() != nil || errors.Is(err, quorum.ErrHeld):
 		case errors.Is(err, quorum.ErrMismatch):
 			w.fail(err) // waiting would not help
@@ -53,23 +56,23 @@ func (w *worker) run(ctx context.Context) {
 
 // hold works under the lock for 50 to 250 ms, and occasionally for longer than the TTL to exercise
 // renewal.
-func (w *worker) hold(ctx context.Context, lease *quorum.Lease, waited time.Duration) {
+func (w *worker) hold(ctx context.Context, lease *quorum.Lease) {
 	work := 50*time.Millisecond + time.Duration(w.random.Int64N(int64(200*time.Millisecond)))
 	if w.random.IntN(10) == 0 {
 		work += lockTTL
 	}
-	if lease.Remaining() > margin {
-		w.guard.enter(w.number, lease.Token())
-		w.screen.holds(w.number, lease, waited)
-		lost := !workOn(ctx, lease, work)
-		w.guard.leave(w.number)
-		if lost {
+	if lease.Remaining() > margin && w.guard.enter(lease) {
+		votes := slices.DeleteFunc(lease.Votes(), w.nodes.isFromQuarantine)
+		w.screen.event("worker %d acquired the lock, token %d, votes %s", w.number, lease.Token(), voters(votes))
+		if work > lockTTL {
+			w.screen.event("worker %d has a long job (%.1fs) and renews the lock meanwhile", w.number, work.Seconds())
+		}
+		if done := workOn(ctx, lease, work); !done {
 			w.guard.lost()
-			w.screen.event("worker %d lost the lock, token %d: %v", w.number, lease.Token(), lease.Err())
+			w.screen.event("worker %d lost the lock, token %d: %v", w.number, lease.Token(), cmp.Or(lease.Err(), errExpiring))
 		}
 	}
 	_ = lease.Release(ctx) // an unresponsive store frees the lock after the TTL
-	w.screen.free(w.number)
 	pause(ctx, time.Duration(w.random.Int64N(int64(200*time.Millisecond))))
 }
 

@@ -23,9 +23,13 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo [flags]",
 		Short: "Watch workers contend for a lock while stores fail",
-		Long: `Run workers that contend for one lock on five in-memory stores, which are killed and
-restarted. An independent check verifies that no two workers held the lock at the same
-time and that the fencing tokens always increased.
+		Long: `Without flags, show a quorum, a store failure, a quarantine, a rollback and
+fencing on three in-memory stores, and check every result.
+
+With any flag, such as --duration 10s, run workers that contend for one lock on
+five in-memory stores, which are killed and restarted at random. The demo checks
+that no two workers held the lock at the same time and that the fencing tokens
+always increased.
 
 With --store or --stores-file, the demo uses your servers and does not kill them.
 It ignores QUORUM_STORES.
@@ -42,6 +46,9 @@ Exit codes:
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().NFlag() == 0 {
+				return withExitCode(demo.Story{Counts: true}.Run(cmd.Context(), cmd.OutOrStdout()))
+			}
 			if config.Duration <= 0 || config.Workers < 1 {
 				return exit.Usagef("--duration and --workers must be positive")
 			}
@@ -51,11 +58,7 @@ Exit codes:
 			if err := useFlagStores(cmd, &stores, &config); err != nil {
 				return err
 			}
-			err := demo.Run(cmd.Context(), cmd.OutOrStdout(), config)
-			if errors.Is(err, demo.ErrFailed) {
-				return &exit.Error{Code: exit.Failed, Err: err}
-			}
-			return err
+			return withExitCode(demo.Run(cmd.Context(), cmd.OutOrStdout(), config))
 		},
 	}
 	stores.RegisterStores(cmd.Flags())
@@ -65,6 +68,13 @@ Exit codes:
 	f.DurationVar(&config.CallLimit, "call-limit", 0, "timeout of each call to a store, at most the demo's TTL of 1s (default: TTL/(stores+1))")
 	f.IntVar(&config.Workers, "workers", 4, "number of workers")
 	return cmd
+}
+
+func withExitCode(err error) error {
+	if errors.Is(err, demo.ErrFailed) {
+		return &exit.Error{Code: exit.Failed, Err: err}
+	}
+	return err
 }
 
 // useFlagStores configures the demo with the stores given by flags, if any. It ignores the
