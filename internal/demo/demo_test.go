@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 )
 
@@ -51,5 +52,12 @@ func checkEvents(t *testing.T, out string) {
 				t.Errorf("store %s is quarantined: %s", store, line)
 			}
 		}
+	}
+}
+
+func TestVoteIsListedWhileItIsRenewed(t *testing.T) {
+	votes := []quorum.Vote{{Store: "a", Outcome: quorum.OutcomeUnknown, Token: 7}, {Store: "b", Outcome: quorum.OutcomeUnknown}}
+	if got := voters(votes); got != "a" {
+		t.Errorf("voters = %q, want a", got)
 	}
 }

@@ -64,11 +64,11 @@ func wrap(prefix, text string) string {
 	return full.String() + line
 }
 
-// voters lists the stores that granted their votes.
+// voters lists the stores that granted their votes. During a renewal, only the token shows such a vote.
 func voters(votes []quorum.Vote) string {
 	var names []string
 	for _, v := range votes {
-		if v.Outcome == quorum.OutcomeGranted {
+		if v.Outcome == quorum.OutcomeGranted || v.Token != 0 {
 			names = append(names, v.Store)
 		}
 	}

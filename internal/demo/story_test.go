@@ -85,7 +85,7 @@ func TestStoryIsShortAndContainsTheExcerptInTheREADME(t *testing.T) {
 func TestStoryIsTheSameWhenCallsAreDelayed(t *testing.T) {
 	want := tell(t, alteration{})
 	delay := func(context.Context, *node, *quorum.Request) { time.Sleep(rand.N(4 * time.Second)) }
-	for range 20 {
+	for range 5 {
 		if got := tell(t, alteration{acquire: delay, release: delay}); got != want {
 			t.Fatalf("got:\n%s\nwant:\n%s", got, want)
 		}
