@@ -113,7 +113,8 @@ func TestSimSizeTable(t *testing.T) {
 func TestSimSizeRecommendations(t *testing.T) {
 	t.Parallel()
 	code, out, errs := call(t, strings.Fields("sim size --hold 30s --outage 5m/month --loss 1% --pause 2s --stores 1,3 --ttl 3s,10s")...)
-	if code != 0 || !strings.HasSuffix(out, "\n3 stores, TTL 10s: at most one lease per million is lost, and no overlapping holders were found.\n") ||
+	advice := regexp.MustCompile(`(?m)^3 stores, TTL 10s: at most one lease per million is lost, \d\d jobs per million get no lock, and no overlapping holders were found\.$`)
+	if code != 0 || !advice.MatchString(out) ||
 		!regexp.MustCompile(`(?m)^ +3 +3s +\d{4,} +\d+ +0 +\d+$`).MatchString(out) {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
@@ -229,6 +230,12 @@ func TestSimFileUsage(t *testing.T) {
 		{"sim --file /nowhere.yaml", "no such file"},
 		{"sim explain --file /nowhere.yaml", "no such file"},
 		{"sim explain --file " + bad, `bad.yaml: faults: entry 1`},
+		{"sim explain --stores 3", "--stores requires --seed"},
+		{"sim explain client-pause --seed 1 --ttl 5s", "cannot be combined with a scenario name"},
+		{"sim explain --seed 1 --source", "require a scenario name or --file"},
+		{"sim explain --seed 1 --stores 0", "must be at least 1"},
+		{"sim explain --seed 1 --from 24h", "before the end of the run"},
+		{"sim explain turn-in-line --seed 1", "it has no scenario file"},
 		{"sim explain scenario.yaml", "use quorum sim explain --file scenario.yaml"},
 		{"sim explain nothing", `unknown scenario "nothing"; use one of minority-down, `},
 		{"sim explain client-pause --file " + bad, "specify either one scenario name or --file"},

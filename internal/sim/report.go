@@ -31,7 +31,7 @@ type Report struct {
 	ModeChangesFailed int // changes of mode that failed
 	Missed            int // renewals that reached no quorum
 	Lost              [core.LostClosed + 1]int
-	Released          int
+	Released          int // completed calls of Release; may exceed Acquired
 	Refills           int // recoveries: stores that left quarantine
 	Alone             int // recoveries without a quorum of other stores
 	Writes            int
@@ -79,8 +79,8 @@ func (r *Report) Add(o *Report) {
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d runs, %d events, %v simulated\n", r.Runs, r.Events, r.Elapsed.Round(time.Millisecond))
-	fmt.Fprintf(&b, "%d requested, %d acquired, %d released; %d attempts, %d of them contended; %d messages\n",
-		r.Asked, r.Acquired, r.Released, r.Attempts, r.Contended, r.Messages)
+	fmt.Fprintf(&b, "%d requested, %d acquired; %d attempts, %d of them contended; %d messages\n",
+		r.Asked, r.Acquired, r.Attempts, r.Contended, r.Messages)
 	fmt.Fprintf(&b, "time to acquire %v; held %v\n", &r.Taken, &r.Held)
 	b.WriteString("lost:")
 	for i, n := range r.Lost {

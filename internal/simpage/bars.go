@@ -19,6 +19,14 @@ type bar struct {
 	row                int // within its lane
 }
 
+// End returns the end of a trace, which is after Config.Duration if the run continued without faults.
+func End(t *sim.Trace) time.Duration {
+	if len(t.Events) == 0 {
+		return t.Config.Duration
+	}
+	return max(t.Config.Duration, t.Events[len(t.Events)-1].At)
+}
+
 // leaseBars returns the periods in which each client believed that it held the lock, and those in
 // which it waited.
 func leaseBars(t *sim.Trace) (held, waits [][]bar) {
@@ -35,7 +43,7 @@ func leaseBars(t *sim.Trace) (held, waits [][]bar) {
 		e := &t.Events[i]
 		switch e.What {
 		case sim.Asks:
-			waits[e.Client] = append(waits[e.Client], bar{client: e.Client, lease: e.Lease, key: e.Key, from: e.At, to: t.Config.Duration, open: true})
+			waits[e.Client] = append(waits[e.Client], bar{client: e.Client, lease: e.Lease, key: e.Key, from: e.At, to: End(t), open: true})
 		case sim.Acquires:
 			end(find(waits, e), e.At)
 			held[e.Client] = append(held[e.Client], bar{client: e.Client, lease: e.Lease, key: e.Key,
@@ -136,7 +144,7 @@ func votes(t *sim.Trace) [][]bar {
 	}
 	for s := range out {
 		for i := range out[s] {
-			out[s][i].to = min(out[s][i].to, t.Config.Duration)
+			out[s][i].to = min(out[s][i].to, End(t))
 		}
 	}
 	return out

@@ -34,7 +34,7 @@ type Show struct {
 	Link       string // an optional link to the subject of Text
 	Trace      *sim.Trace
 	Violations []sim.Violation
-	From, To   time.Duration // the part to draw; To is the end of the run if it is 0
+	From, To   time.Duration // the part to draw; To is Config.Duration if it is 0
 	Beside     *Show         // an optional second run, drawn below with its title, for the same times
 }
 

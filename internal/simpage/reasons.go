@@ -71,6 +71,9 @@ func (w *describer) failure(e *sim.Event) string {
 	if w.expiredGrants[e] {
 		return "grants too old"
 	}
+	if e.Failure == core.FailureNone { // it ended before any attempt had failed
+		return "canceled"
+	}
 	return failures[e.Failure]
 }
 

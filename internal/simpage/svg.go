@@ -215,7 +215,7 @@ func (p *diagram) storeFault(f *sim.Fault, s int, lane *lane) {
 	if f.Kind == sim.Flush {
 		endsAt = f.At
 	}
-	until := p.t.Config.Duration
+	until := End(p.t)
 	for _, e := range p.t.Events {
 		if e.What == sim.Refills && e.Store == s && e.At > endsAt {
 			until = min(until, e.At)

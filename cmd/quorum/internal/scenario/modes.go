@@ -33,12 +33,13 @@ func fileModes() []string {
 	return strings.Fields(string(text))
 }
 
-// Source returns the file of a failure mode, or nil if the name is unknown.
+// Source returns the file of a failure mode, or nil if it has none. The simulator's own test
+// scenarios have none, because Parse does not accept their language.
 func Source(name string) []byte {
 	if text, err := modes.ReadFile("modes/" + name + ".yaml"); err == nil {
 		return text
 	}
-	return sim.Source(name)
+	return nil
 }
 
 // Mode is a failure mode that was simulated.

@@ -19,6 +19,17 @@ const (
 // Range is the part of a run to draw. A zero To is the end of the run.
 type Range struct{ From, To time.Duration }
 
+// Check returns an error if this part of a finished run is too large to draw.
+func (part Range) Check(trace *sim.Trace) error {
+	limit := &traceLimit{part: part}
+	for _, e := range trace.Events {
+		if more := limit.count(e); !more {
+			break
+		}
+	}
+	return limit.err
+}
+
 // Show runs the scenario once with tracing. The run stops after the scenario's duration, without
 // checking that waiting clients eventually acquire their locks. A long run may stop after part.
 // Show fails as soon as part proves to be too large to draw.
@@ -27,7 +38,11 @@ func (f *File) Show(part Range) (*sim.Report, error) {
 	c.Open = true
 	limit := &traceLimit{part: part}
 	r := f.run(c, f.shownChoices(), func(world *sim.Simulation) {
-		world.Watch(func(e sim.Event) { limit.watch(world, e) })
+		world.Watch(func(e sim.Event) {
+			if more := limit.count(e); !more {
+				world.Stop()
+			}
+		})
 	})
 	return r, limit.err
 }
@@ -51,7 +66,8 @@ type traceLimit struct {
 	err           error
 }
 
-func (l *traceLimit) watch(world *sim.Simulation, e sim.Event) {
+// count counts an event, and reports whether the run should continue.
+func (l *traceLimit) count(e sim.Event) (more bool) {
 	l.traced++
 	after := l.part.To > 0 && e.At > l.part.To
 	if e.At >= l.part.From && !after {
@@ -61,14 +77,14 @@ func (l *traceLimit) watch(world *sim.Simulation, e sim.Event) {
 	case l.err != nil, after && l.traced > maxDrawn:
 	case l.drawn > maxDrawn:
 		l.err = fmt.Errorf("the run is too large to draw: it has more than %d events from %v to %v; "+
-			"select a shorter part with --from and --to, or check the whole run with quorum sim --file", maxDrawn, l.part.From, e.At.Truncate(time.Millisecond))
+			"select a shorter part with --from and --to, or check the whole run with quorum sim", maxDrawn, l.part.From, e.At.Truncate(time.Millisecond))
 	case l.traced > MaxTraced:
 		l.err = fmt.Errorf("the run is too large to draw: it has more than %d events before %v; "+
 			"select an earlier part with --from and --to, or use fewer clients", MaxTraced, e.At.Truncate(time.Millisecond))
 	default:
-		return
+		return true
 	}
-	world.Stop()
+	return false
 }
 
 // StopLongTrace makes a traced simulation stop once it has more than MaxTraced events.

@@ -120,7 +120,21 @@ type outcome struct {
 	unavailable float64 // a free lock could not be acquired within acquireWait
 	overlap     float64 // another client held the lock at the same time
 	stale       float64 // a write of the job arrived after a write of a later holder
+
+	restarting float64 // the part of unavailable that occurs in rolling restarts without any outage
+	// The variances of the estimates, which measure their sampling noise.
+	lostVariance, unavailableVariance float64
 }
+
+// sample accumulates the results of runs.
+type sample struct{ n, sum, squares float64 }
+
+func (s *sample) add(x float64) { s.n, s.sum, s.squares = s.n+1, s.sum+x, s.squares+x*x }
+
+func (s *sample) mean() float64 { return s.sum / s.n }
+
+// variance returns the variance of the mean. It needs at least two results.
+func (s *sample) variance() float64 { return max(s.squares-s.sum*s.mean(), 0) / (s.n - 1) / s.n }
 
 // estimate estimates the outcome from n jobs per fault combination, or fewer for rare ones, weighted
 // by probability.
@@ -131,22 +145,31 @@ func (j *job) estimate(n int, seed uint64) (total outcome) {
 		if !j.redlock || (f.outages == 0 && !f.restarts) {
 			contended = max(runs/10, 20) // a few runs suffice if the lock is safe or no data is lost
 		}
-		var lost, unavailable, overlaps, stale float64
+		var lost, unavailable sample
+		var overlaps, stale float64
 		for r := range runs {
 			choices := sim.Seeded(seed + uint64(i)<<32 + uint64(r))
 			o := j.run(f, choices, r%2 == 1)
-			lost, unavailable = lost+o.lost, unavailable+o.unavailable
+			lost.add(o.lost)
+			unavailable.add(o.unavailable)
 			if r < contended {
 				o = j.runWithContender(f, choices)
 				overlaps, stale = overlaps+o.overlap, stale+o.stale
 			}
 		}
-		total.lost += f.weight * lost / float64(runs)
-		total.unavailable += f.weight * unavailable / float64(runs)
+		total.lost += f.weight * lost.mean()
+		total.lostVariance += f.weight * f.weight * lost.variance()
+		total.unavailable += f.weight * unavailable.mean()
+		total.unavailableVariance += f.weight * f.weight * unavailable.variance()
+		if f.restarts && f.outages == 0 {
+			total.restarting += f.weight * unavailable.mean()
+		}
 		total.overlap += f.weight * overlaps / float64(contended)
 		total.stale += f.weight * stale / float64(contended)
 	}
 	if parts := float64(j.faultLoad.hold) / float64(j.hold); parts > 1 {
+		slope := parts * math.Pow(1-min(total.lost, 1), parts-1) // of the scaling below
+		total.lostVariance *= slope * slope
 		for _, p := range []*float64{&total.lost, &total.overlap, &total.stale} {
 			*p = -math.Expm1(parts * math.Log1p(-min(*p, 1-1e-12)))
 		}

@@ -3,9 +3,7 @@ package simulate
 import (
 	"fmt"
 	"io"
-	"math"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -50,6 +48,7 @@ many jobs per million have these outcomes:
 
 The command recommends the fewest stores, and then the shortest TTL, with at most 10 lost
 locks and 100 failed acquisitions. A shorter TTL frees a crashed job's lock sooner.
+It recommends more stores only for a gain that exceeds the sampling noise.
 
   quorum sim size --hold 30s --outage 5m/month --loss 1% --pause 2s
   quorum sim size --restarts 5s/week --against redlock
@@ -236,78 +235,4 @@ func perMillion(p float64) string {
 		unit *= 10
 	}
 	return fmt.Sprint(int(n/float64(unit)+0.5) * unit)
-}
-
-// The highest acceptable failure probabilities.
-const (
-	maxLost        = 10.5 / million
-	maxUnavailable = 105.0 / million
-)
-
-// advice recommends the first acceptable row, or else the one with the fewest failures.
-func (s *size) advice(rows []setup, results []outcome) string {
-	best, good := -1, false
-	for i := range rows {
-		o := &results[i]
-		if rows[i].redlock {
-			continue
-		}
-		if o.lost <= maxLost && o.unavailable <= maxUnavailable && o.overlap == 0 {
-			best, good = i, true
-			break
-		}
-		if best < 0 || o.lost+o.unavailable < results[best].lost+results[best].unavailable {
-			best = i
-		}
-	}
-	text := rows[best].name() + ": " + results[best].String() + "."
-	if !good {
-		text = "No configuration meets the targets. The best is " + text
-	}
-	if best+1 < len(rows) && rows[best+1].redlock {
-		text += "\nPlain Redlock with the same settings: " + results[best+1].String() + "."
-	}
-	if results[best].stale > 0 {
-		text += "\nA resource must check quorum's fencing tokens to reject stale writes."
-	}
-	if !good && s.pause.duration > 0 && slices.Max(s.ttls) < s.ttlFor(s.pause.duration) {
-		text += fmt.Sprintf("\nNo TTL in the table is long enough for a pause of %s, which can begin just before a renewal. Try a TTL of %s.",
-			shortTime(s.pause.duration), shortTime(s.ttlFor(s.pause.duration+time.Second))) // leaves time to retry the renewal
-	}
-	return text
-}
-
-// ttlFor returns the shortest TTL, in whole seconds, at which a lease can still be renewed after a
-// pause that begins just before a renewal.
-func (s *size) ttlFor(pause time.Duration) time.Duration {
-	usable := 0.99 // the rest of the TTL is the allowance for clock drift
-	if s.renewEvery == 0 {
-		usable -= 1.0 / 3
-	}
-	needed := pause + s.renewEvery + 2*(s.latency+s.jitter)
-	return time.Duration(math.Ceil(needed.Seconds()/usable)) * time.Second
-}
-
-func (r *setup) name() string {
-	if r.Stores == 1 {
-		return "1 store, TTL " + shortTime(r.TTL)
-	}
-	return fmt.Sprintf("%d stores, TTL %s", r.Stores, shortTime(r.TTL))
-}
-
-func (o *outcome) String() string {
-	text := "about " + perMillion(o.lost) + " leases per million are lost"
-	if o.lost < 1.5/million {
-		text = "at most one lease per million is lost"
-	}
-	if o.overlap == 0 && o.stale == 0 {
-		return text + ", and no overlapping holders were found"
-	}
-	if o.overlap > 0 {
-		text += ", and " + perMillion(o.overlap) + " per million overlap with another holder"
-	}
-	if o.stale > 0 {
-		text += ", and " + perMillion(o.stale) + " per million make a stale write"
-	}
-	return text
 }

@@ -21,6 +21,7 @@ type source interface {
 	config(seed uint64, trace bool) sim.Config
 	run(seed uint64, cfg sim.Config) *sim.Report // cfg may have fewer faults than config returned
 	replay(seed uint64) string                   // the command that reproduces a seed
+	flags(seed uint64) string                    // the flags that select the run of a seed
 }
 
 // runSeed runs the simulation for a seed.
@@ -62,7 +63,11 @@ func (w *fileSource) config(_ uint64, trace bool) sim.Config { return w.file.Con
 func (w *fileSource) run(seed uint64, cfg sim.Config) *sim.Report { return w.file.Run(seed, cfg) }
 
 func (w *fileSource) replay(seed uint64) string {
-	return fmt.Sprintf("quorum sim --file %s --seed %d --trace", w.path, seed)
+	return "quorum sim " + w.flags(seed) + " --trace"
+}
+
+func (w *fileSource) flags(seed uint64) string {
+	return fmt.Sprintf("--file %s --seed %d", w.path, seed)
 }
 
 // randomSource is a simulation whose parameters are chosen by the seed, except for the non-zero
@@ -140,8 +145,14 @@ func (w *randomSource) run(seed uint64, cfg sim.Config) *sim.Report {
 }
 
 func (w *randomSource) replay(seed uint64) string {
+	return fmt.Sprintf("quorum sim --seed %d --trace%s", seed, w.fixed())
+}
+
+func (w *randomSource) flags(seed uint64) string { return fmt.Sprintf("--seed %d%s", seed, w.fixed()) }
+
+// fixed returns the flags that differ from their defaults, each with a leading space.
+func (w *randomSource) fixed() string {
 	b := strings.Builder{}
-	fmt.Fprintf(&b, "quorum sim --seed %d --trace", seed)
 	add := func(flag, value, defaultValue string) {
 		if value != defaultValue {
 			b.WriteString(" --" + flag + " " + value)

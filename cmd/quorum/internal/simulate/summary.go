@@ -21,7 +21,9 @@ func writeSummary(w io.Writer, r *sim.Report, first uint64) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(t, "%s\t%s\n", name, fmt.Sprintf(format, args...)) }
 	row("runs", "%d, seeds %d to %d; %d events, %v simulated", r.Runs, first, first+uint64(max(r.Runs, 1))-1, r.Events, r.Elapsed.Round(time.Second))
 	row("faults", "%s", listed(len(r.Faults), func(i int) (string, int) { return sim.FaultKind(i).String(), r.Faults[i] }))
-	row("acquisitions", "%d requested, %d succeeded, %d released; %d renewals, %d failed renewals", r.Asked, r.Acquired, r.Released, r.Renewed, r.Missed)
+	failed := sum(r.Failed[:])
+	row("acquisitions", "%d requested, %d succeeded, %d failed, %d unfinished; %d renewals, %d failed renewals",
+		r.Asked, r.Acquired, failed, r.Asked-r.Acquired-failed, r.Renewed, r.Missed) // a killed client leaves its request unfinished
 	row("failed", "%s", listed(len(r.Failed), func(i int) (string, int) { return cmp.Or(failureNames[i], "canceled"), r.Failed[i] }))
 	row("contention", "%d of %d attempts found the lock held", r.Contended, r.Attempts)
 	row("lost", "%s", listed(len(r.Lost), func(i int) (string, int) { return sim.ReasonName(core.Reason(i)), r.Lost[i] }))
@@ -37,12 +39,16 @@ func writeSummary(w io.Writer, r *sim.Report, first uint64) error {
 	return t.Flush()
 }
 
+func sum(counts []int) (total int) {
+	for _, n := range counts {
+		total += n
+	}
+	return total
+}
+
 // conclusion summarizes lost locks, exclusion violations and stale writes.
 func conclusion(r *sim.Report, failed []*sim.Report) string {
-	lost, overlaps := 0, 0
-	for _, n := range r.Lost {
-		lost += n
-	}
+	lost, overlaps := sum(r.Lost[:]), 0
 	for _, f := range failed {
 		if slices.ContainsFunc(f.Violations, func(v sim.Violation) bool { return v.Checker == sim.Exclusion }) {
 			overlaps++
@@ -108,6 +114,7 @@ func writeViolations(out io.Writer, failed []*sim.Report, w source, version stri
 	for i, r := range failed[:min(len(failed), printedViolations)] {
 		v := r.Violations[0]
 		fmt.Fprintf(out, "\nseed %d, at %v, %v: %s\nreplay: %s    # with quorum %s\n", r.Seed, readable(v.At), v.Checker, v.Text, w.replay(r.Seed), version)
+		fmt.Fprintf(out, "draw:   quorum sim explain %s\n", w.flags(r.Seed))
 		if i == 0 {
 			small := sim.Shrink(r, func(cfg sim.Config) *sim.Report { return w.run(r.Seed, cfg) })
 			named := &sim.Trace{Config: small.Config, Plan: small.Plan}
