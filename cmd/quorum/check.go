@@ -31,6 +31,9 @@ Use - for standard input.
 The result is inconclusive if a non-empty file has no readable lock events, or if a
 holder's log lacks the records that show whether it overlapped with the next holder.
 
+A quorum release by another user or machine is not logged. If one can explain the loss of
+a lease from quorum acquire, check assumes that it did, and says so on standard error.
+
 Exit codes:
   0    no violation
   64   usage error, or a file could not be read

@@ -33,6 +33,11 @@ const (
 
 func TestJudgeClassifiesOverlaps(t *testing.T) {
 	got, renewed, released, lost := "lock acquired", "lock renewed", "lock released", "lock lost"
+	withHandle := line(0, got, 1, byA) + line(1, "lock handed over", 1, "") + line(2, got, 1, byA)
+	loss := func(reason string) string {
+		return line(3000, lost, 1, `,"error":"quorum: lease on \"k\" with token 1 lost: `+reason+`"`)
+	}
+	takenOver := loss(quorum.LostTakenOver.String())
 	for _, c := range []struct {
 		name    string
 		log     string
@@ -64,6 +69,13 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"duplicate fencing token", line(0, got, 5, byA) + line(1000, released, 5, "") + line(2000, got, 5, byB+`,"owner":"x"`), "unique", 0, 0, 0, 2},
 		{"a lower token during another lease", line(0, got, 5, byA) + line(1000, got, 4, byB) + line(2000, renewed, 5, ""), "exclusion", 0, 0, 0, 2},
 		{"handed off", line(0, got, 5, byA) + line(1000, "lock handed over", 5, "") + line(990, got, 5, byB) + line(2000, renewed, 5, byB) + line(3000, released, 5, ""), "", 0, 0, 0, 1},
+		{"released with its handle", withHandle + line(1000, got, 2, byB) + takenOver, "", 0, 0, 1, 2},
+		{"released with its handle, before a reader", withHandle + line(1000, got, 2, byB+`,"mode":"shared"`) + loss(quorum.LostQuorum.String()+": no votes"), "", 0, 0, 1, 2},
+		{"has a handle, but was forced", withHandle + line(1000, got, 2, byB) + loss("forced by B"), "exclusion", 0, 0, 0, 2},
+		{"has a handle, but expired early", withHandle + line(1000, got+" that its last holder did not release", 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
+		{"has a handle, but was renewed", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver, "exclusion", 0, 0, 1, 2},
+		{"taken over without a handle", line(0, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
+		{"taken over after a handover", line(0, got, 1, byB) + line(1, "lock handed over", 1, "") + line(2, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"a reader overlaps a writer", line(0, got, 5, byA) + line(1000, got, 6, byB+`,"mode":"shared"`) + line(2000, released, 5, ""), "sharing", 0, 0, 0, 2},
 		{"readers", line(0, got, 5, byA+`,"mode":"shared"`) + line(1000, got, 5, byB+`,"mode":"shared","owner":"x"`) + line(2000, released, 5, `,"mode":"shared"`) +
 			line(3000, released, 5, `,"mode":"shared","owner":"x"`) + line(3001, got, 6, byB), "", 0, 0, 0, 3},

@@ -62,10 +62,12 @@ const (
 	eventDemoted
 )
 
+const acquiredUnreleased = "lock acquired that its last holder did not release"
+
 // messages maps the messages that quorum.Log writes about held locks to their kinds. The texts
 // must match the logs of released versions.
 var messages = map[string]eventKind{
-	"lock acquired": eventAcquired, "lock acquired that its last holder did not release": eventAcquired,
+	"lock acquired": eventAcquired, acquiredUnreleased: eventAcquired,
 	"lock renewed": eventStillHeld, "lock renewed again": eventStillHeld, "lock not renewed": eventStillHeld, "lock expires soon": eventStillHeld,
 	"lock lost": eventEnded, "lock lost before its release": eventEnded, "lock released by Close": eventEnded, "lock released": eventEnded,
 	"lock released, but too few stores know": eventEnded, "lock handed over": eventHandedOff,
@@ -94,6 +96,12 @@ func (m event) mayFollowExpiry() bool {
 	return m.errorText != "" || strings.HasPrefix(m.message, "lock lost")
 }
 
+// lossReason returns the reason and its details if the line reports a loss, and otherwise "".
+func (m event) lossReason() string {
+	_, reason, _ := strings.Cut(m.errorText, " lost: ")
+	return reason
+}
+
 // leaseLog collects the lines about one lease.
 type leaseLog struct {
 	events []event   // all events except those that only show that the lease was held
@@ -102,14 +110,17 @@ type leaseLog struct {
 	until  int64     // expiry unless renewed again; 0 if unknown
 }
 
-func (l *Logs) note(at Place, text string) {
-	for i := range l.notes {
-		if n := &l.notes[i]; n.File == at.File && n.Text == text {
+func (l *Logs) note(at Place, text string) { l.notes = addNote(l.notes, at, text) }
+
+// addNote appends a note, or counts it if its file already has the same one.
+func addNote(notes []Note, at Place, text string) []Note {
+	for i := range notes {
+		if n := &notes[i]; n.File == at.File && n.Text == text {
 			n.More++
-			return
+			return notes
 		}
 	}
-	l.notes = append(l.notes, Note{at, text, 0})
+	return append(notes, Note{at, text, 0})
 }
 
 // add adds a line about a lock. left is how long the lock would be held without a renewal.
