@@ -85,6 +85,9 @@ func (s *storeErrors) lastOf(store string) error {
 	return s.last[store]
 }
 
+// duplicateCause replaces the library's long advice about a duplicate server, which is printed only once.
+const duplicateCause = "does not vote, because it is the same server as another store"
+
 func (s *storeErrors) cause(v quorum.Vote) string {
 	s.record(v.Store, v.Err)
 	err := v.Err
@@ -93,6 +96,9 @@ func (s *storeErrors) cause(v quorum.Vote) string {
 	}
 	if err == nil {
 		return v.Outcome.String()
+	}
+	if quorum.OutcomeOf(err) == quorum.OutcomeTwin {
+		return duplicateCause
 	}
 	return view.RootCause(v.Store, err) + tlsAdvice(v.Store, err)
 }

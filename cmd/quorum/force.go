@@ -76,6 +76,9 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 		message(stderr, "%s", slotAdvice(name, used)) // the name is also in use as a lock
 	}
 	votes := holderVotes(status)
+	if !f.yes && status.Verdict == quorum.VerdictFree {
+		return exit.Usagef("%s is free, so there is nothing to release; run quorum list to see which locks are held", name)
+	}
 	if !f.yes {
 		return exit.Usagef("%s is held by %s; force releases it even if the holder is still working; pass --yes%s to confirm", name, holders, tokenFlags(votes))
 	}

@@ -242,7 +242,11 @@ func duplicateServers(check error) error {
 	}
 	var errs []error
 	for _, v := range op.Votes {
-		if v.Outcome == quorum.OutcomeTwin {
+		switch {
+		case v.Outcome != quorum.OutcomeTwin:
+		case len(errs) > 0:
+			errs = append(errs, fmt.Errorf("%s: %s", v.Store, duplicateCause))
+		default:
 			errs = append(errs, fmt.Errorf("%s: %w", v.Store, v.Err))
 		}
 	}

@@ -190,3 +190,14 @@ func TestInitRejectsAServerFromAnotherSet(t *testing.T) {
 	}
 	run(t, set, "run", "--try", "key", "--", "true").expect(exit.Mismatch)
 }
+
+func TestAdviceAboutDuplicateServersIsPrintedOnce(t *testing.T) {
+	t.Parallel()
+	server := "redis://" + testserver.Redis(t).Addr
+	set := server + "/0 " + server + "/1 " + server + "/2"
+	for _, args := range [][]string{{"init", "--yes"}, {"run", "--try", "key", "--", "true"}} {
+		if text := run(t, set, args...).stderr.String(); strings.Count(text, "use separate servers") != 1 {
+			t.Errorf("quorum %s does not print the advice once: %s", args[0], text)
+		}
+	}
+}

@@ -1,7 +1,7 @@
 // Command quorum runs a program while holding a named lock, and inspects locks. A lock is kept in
 // one store or in a quorum of independent stores.
 //
-// Each subcommand is in the file of the same name, except demo and sim, which are internal
+// Each subcommand is in the files that begin with its name, except demo and sim, which are internal
 // packages. The other files are shared: flags.go parses common flags, session.go opens stores and
 // manages locks, reporter.go reports events, and causes.go and advice.go explain errors.
 package main

@@ -69,7 +69,9 @@ func (r *reporter) observe(e quorum.Event) {
 		r.reportUnreleased(e.Key, e.Store, e.Err)
 	case quorum.EventStoreFailed:
 		r.record(e.Store, e.Err)
-	case quorum.EventTwin, quorum.EventAdvice:
+	case quorum.EventTwin:
+		r.reportDuplicate(e)
+	case quorum.EventAdvice:
 		if errors.Is(e.Err, request.ErrNotNotified) && (r.silent || !r.interactive) {
 			return // cron would send mail for every job; doctor shows the same advice
 		}
@@ -84,6 +86,15 @@ func (r *reporter) observe(e quorum.Event) {
 				"tokens still increase monotonically unless its clock was set back or there were other restarts in the preceding minutes", e.Store)
 		}
 	}
+}
+
+// reportDuplicate warns about a duplicate server, with advice only for the first such store.
+func (r *reporter) reportDuplicate(e quorum.Event) {
+	cause := duplicateCause
+	if first, _ := r.printed.LoadOrStore(e.Kind, e.Store); first == e.Store {
+		cause = view.RootCause(e.Store, e.Err)
+	}
+	r.once("warning: store %s: %s", e.Store, cause)
 }
 
 // renewalReportInterval is the minimum interval between reports of failed renewals.

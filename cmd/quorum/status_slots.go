@@ -77,7 +77,11 @@ func estimateSlots(count *quorum.Status) (used slots) {
 
 // printSlots prints the holder of each slot and the number of waiters.
 func printSlots(w io.Writer, key string, used slots) error {
-	fmt.Fprintf(w, "%d of %d slots are held: see quorum status %s#1 and so on\n", used.Held, used.Count, quote(view.Printable(key)))
+	summary := fmt.Sprintf("%d of %d slots are held", used.Held, used.Count)
+	if !isTerminal(w) || used.Holders == nil { // scripts may parse the line
+		summary += fmt.Sprintf(": see quorum status %s#1 and so on", quote(view.Printable(key)))
+	}
+	fmt.Fprintln(w, summary)
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(used.Holders) > 0 {
 		fmt.Fprintln(table, "SLOT\tHOLDER\tTOKEN")
