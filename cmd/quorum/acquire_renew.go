@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,9 +20,6 @@ import (
 
 const renewCommand = "renew"
 
-// resumeRetryInterval is the pause between two attempts to resume a lease during an outage.
-const resumeRetryInterval = 100 * time.Millisecond
-
 // newRenew returns the hidden subcommand that acquires and renews the lock of quorum acquire, which
 // starts it with the same arguments. See startRenewer.
 func newRenew() *cobra.Command {
@@ -30,7 +28,7 @@ func newRenew() *cobra.Command {
 		Use:    renewCommand,
 		Hidden: true,
 		Args:   checkAcquireArguments,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if info, err := os.Stdout.Stat(); err != nil || info.Mode()&os.ModeSocket == 0 {
 				return exit.Usagef("this subcommand is internal; use quorum acquire, which renews the lock automatically")
 			}
@@ -40,8 +38,14 @@ func newRenew() *cobra.Command {
 			for _, warning := range r.stores.UnreadWarnings() {
 				message(cmd.ErrOrStderr(), "%s", warning)
 			}
+			n := &renewer{key: args[0], ttl: r.ttl}
+			if cmd.Flags().Changed("pid") {
+				if n.script, err = findScript(r.pid); err != nil {
+					return err
+				}
+			}
 			os.Args[0] = "quorum acquire" // the lease's label is derived from the program name
-			return r.renew(cmd.Context(), args[0], cmd.ErrOrStderr())
+			return r.renew(cmd.Context(), n, cmd.ErrOrStderr())
 		},
 	}
 	r.registerAcquire(cmd)
@@ -50,24 +54,31 @@ func newRenew() *cobra.Command {
 
 // renewer holds the leases of a handle.
 type renewer struct {
+	key     string
+	script  *job.Process // the process of --pid, or nil
 	session *session
 	watcher *fileWatcher
 	ttl     time.Duration
 	leases  []*quorum.Lease
 	handle  handle
+	end     context.CancelCauseFunc // ends the wait or the hold; the first reason is the one that is reported
+	tasks   sync.WaitGroup
 }
 
 // renew acquires the lock, sends its handle to quorum acquire, and keeps it until it is released or lost.
-func (r *runFlags) renew(ctx context.Context, key string, stderr io.Writer) error {
+func (r *runFlags) renew(ctx context.Context, n *renewer, stderr io.Writer) error {
 	signals := catchSignals()
-	waiting, abandon := context.WithCancel(ctx)
-	defer abandon()
-	delivered := make(chan struct{})
+	wanted, end := context.WithCancelCause(ctx)
+	n.end = end
+	defer n.tasks.Wait()
+	defer end(nil)
+	n.tasks.Go(func() { n.watchScript(wanted) }) // ends with wanted
+	delivered := make(chan bool, 1)
 	go func() { // ends when quorum acquire confirms the handle or gives up, or with the process
-		if n, _ := os.Stdout.Read(make([]byte, 1)); n == 1 {
-			close(delivered)
-		} else {
-			abandon()
+		count, _ := os.Stdout.Read(make([]byte, 1))
+		delivered <- count == 1
+		if count != 1 {
+			end(nil)
 		}
 	}()
 	s, watcher, err := r.open(ctx, stderr)
@@ -76,29 +87,29 @@ func (r *runFlags) renew(ctx context.Context, key string, stderr io.Writer) erro
 	}
 	defer s.close(ctx) // releases any lease that is still held
 	defer watcher.stop()
-	held, err := s.acquire(waiting, signals, func(ctx context.Context) (lock, error) { return r.acquireFollowing(ctx, s, watcher, key) })
-	if waiting.Err() != nil {
-		return nil
+	held, err := s.acquire(wanted, signals, func(ctx context.Context) (lock, error) { return r.acquireFollowing(ctx, s, watcher, n.key) })
+	n.checkScript()
+	if wanted.Err() != nil {
+		return n.explainAbandonedWait()
 	}
 	if err != nil {
 		return r.withConflictCode(s, err)
 	}
-	n := &renewer{session: s, watcher: watcher, ttl: r.ttl}
+	n.session, n.watcher = s, watcher
 	if err := n.adopt(ctx, held); err != nil {
 		return err
 	}
 	requests := listenForRequests(n.handle)
 	defer requests.close()
 	if !r.quiet && onTerminal() {
-		s.warnIfDegraded(r.surveyStores(ctx, s, key))
+		s.warnIfDegraded(r.surveyStores(ctx, s, n.key))
 	}
+	leaveDirectory(&r.stores, s)
 	if _, err := fmt.Fprintln(os.Stdout, n.handle.encode()); err != nil {
 		return err
 	}
-	select {
-	case <-waiting.Done():
+	if !<-delivered {
 		return nil
-	case <-delivered:
 	}
 	if w, ok := stderr.(*backgroundWriter); ok {
 		w.flush()
@@ -106,8 +117,16 @@ func (r *runFlags) renew(ctx context.Context, key string, stderr io.Writer) erro
 	if err := job.DropInheritedFiles(); err != nil {
 		return err
 	}
-	n.serve(ctx, requests, signals)
+	n.serve(wanted, requests, signals)
 	return nil
+}
+
+// explainAbandonedWait returns nil if quorum acquire has given up, because that reports the reason itself.
+func (n *renewer) explainAbandonedWait() error {
+	if n.script == nil || !n.script.Exited() {
+		return nil
+	}
+	return fmt.Errorf("stopped waiting for %q, because process %d, which --pid names, has exited", n.key, n.script.PID)
 }
 
 // adopt creates the handle. Marshal ends a lease in this process, so adopt resumes each one.
@@ -132,16 +151,15 @@ func (n *renewer) adopt(ctx context.Context, held lock) error {
 }
 
 // resume retries during an outage, for as long as the lease can last.
-func (n *renewer) resume(ctx context.Context, data []byte) (*quorum.Lease, error) {
-	for end := time.Now().Add(n.ttl); ; {
-		lease, err := n.session.Resume(ctx, data)
+func (n *renewer) resume(ctx context.Context, data []byte) (lease *quorum.Lease, err error) {
+	err = retryDuringOutage(ctx, time.Now().Add(n.ttl), func() error {
+		lease, err = n.session.Resume(ctx, data)
 		if errors.Is(err, quorum.ErrNotHeld) {
-			return nil, &exit.Error{Code: exit.Lost, Err: err}
+			return &exit.Error{Code: exit.Lost, Err: err}
 		}
-		if !errors.Is(err, quorum.ErrNoQuorum) || time.Now().After(end) || !pause(ctx, resumeRetryInterval) {
-			return lease, err
-		}
-	}
+		return err
+	})
+	return lease, err
 }
 
 // leasesOf returns the leases of a plain lock, a group or a slot.
@@ -150,77 +168,4 @@ func leasesOf(held lock) []*quorum.Lease {
 		return group.Leases()
 	}
 	return []*quorum.Lease{held.(*quorum.Lease)}
-}
-
-// serve handles requests until the lock is released or lost, or a stop signal arrives.
-func (n *renewer) serve(ctx context.Context, requests *requestListener, signals <-chan os.Signal) {
-	holding, lost := context.WithCancel(ctx)
-	defer lost()
-	for _, lease := range n.leases {
-		context.AfterFunc(lease.Context(), lost)
-	}
-	for {
-		select {
-		case <-holding.Done():
-			n.stopRenewing() // the steps may still rely on the other keys
-			return
-		case <-signals:
-			n.stopRenewing() // the steps may still be running, as during a shutdown
-			requests.keepsFile = true
-			return
-		case request := <-requests.incoming:
-			if !request.Release {
-				request.reply(n.verify(ctx))
-				continue
-			}
-			err := n.release(ctx)
-			requests.close() // a repeated release must not wait for this process
-			request.reply(err)
-			return
-		}
-	}
-}
-
-// stopRenewing leaves the leases to expire, or to be released with the handle.
-func (n *renewer) stopRenewing() {
-	for _, lease := range n.leases {
-		_, _ = lease.Marshal() // if it fails, closing the session releases the lease
-	}
-}
-
-// verify asks the stores whether every lease is still held. It prefers a loss to other errors.
-func (n *renewer) verify(ctx context.Context) (result error) {
-	ttl := n.ttl
-	sets := n.watcher.latest.Load()
-	for _, set := range []*storeSet{sets.set, sets.next} {
-		if set != nil {
-			ttl = min(ttl, set.maxTTL)
-		}
-	}
-	for _, lease := range n.leases {
-		err := lease.Extend(ctx, ttl)
-		if errors.Is(err, quorum.ErrLost) {
-			return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("lock lost: %s", n.session.reporter.lossText(lease.Key(), err))}
-		}
-		result = errors.Join(result, err)
-	}
-	return result
-}
-
-// verifyWait bounds the check before a release, so that the reply arrives while quorum release waits
-// for it. Otherwise that would use the stores, and could take this release for an earlier one.
-const verifyWait = 2 * time.Second
-
-// release releases every lease. It verifies them first, because a release alone does not detect every loss.
-func (n *renewer) release(ctx context.Context) error {
-	verifying, cancel := context.WithTimeout(ctx, scaled(verifyWait, n.session.callLimit))
-	defer cancel()
-	var result error
-	if err := n.verify(verifying); exit.Code(err) == exit.Lost {
-		result = err
-	}
-	for _, lease := range n.leases {
-		result = worseError(result, releaseLease(ctx, n.session, lease))
-	}
-	return result
 }

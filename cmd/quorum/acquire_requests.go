@@ -19,29 +19,52 @@ import (
 
 // On the machine of the renewer, quorum release and quorum held send it a request over a Unix socket.
 // They then need no configuration, and the renewer exits immediately. Wherever that fails, they use
-// the stores instead.
+// the stores instead. The two sides may belong to different releases, so fields may only be added.
 
 // handleRequest is a request to release the lock, or otherwise to check it.
 type handleRequest struct {
 	Release bool
+	Waits   bool // the client understands ResultWithin, so the renewer may wait for an outage to end
 	conn    net.Conn
 }
 
 type handleReply struct {
 	Code    int
 	Message string
+	// ResultWithin marks an acknowledgment. A second reply has the result.
+	ResultWithin time.Duration `json:",omitempty"`
 }
 
 // requestLimit bounds the transfer of a request or a reply.
 const requestLimit = 5 * time.Second
 
+// replyLimit bounds the work of a renewer that does not wait for an outage to end. It releases one lease
+// at a time.
+func replyLimit(h handle, callLimit time.Duration) time.Duration {
+	return scaled(closeLimit+time.Duration(len(h.leases)-1)*releaseWait, callLimit)
+}
+
+const (
+	socketDirectoryPattern = "quorum-????????????????"
+	socketFile             = "socket"
+)
+
 // socketPath returns the path of the renewer's socket. Its directory is private to one handle and user.
 func socketPath(h handle) string {
 	sum := sha256.Sum256([]byte(h.encode()))
-	return filepath.Join(os.TempDir(), fmt.Sprintf("quorum-%x", sum[:8]), "socket")
+	return filepath.Join(os.TempDir(), fmt.Sprintf("quorum-%x", sum[:8]), socketFile)
 }
 
+// inOwnDirectory reports whether the directory of path belongs to this user. Otherwise another user could
+// forge its contents.
+func inOwnDirectory(path string) bool {
+	info, err := os.Lstat(filepath.Dir(path))
+	return err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid()
+}
+
+// removeSocket removes everything that a renewer has left.
 func removeSocket(path string) {
+	_ = os.Remove(reasonPath(path))
 	_ = os.Remove(path)
 	_ = os.Remove(filepath.Dir(path))
 }
@@ -72,7 +95,8 @@ func listenForRequests(h handle) *requestListener {
 		close(closed)
 		_ = socket.Close()
 		if !l.keepsFile {
-			removeSocket(path)
+			_ = os.Remove(path)
+			_ = os.Remove(filepath.Dir(path)) // it stays if it contains a reason
 		}
 	})
 	go l.accept(socket, closed) // ends at most requestLimit after close
@@ -101,8 +125,12 @@ func (l *requestListener) accept(socket net.Listener, closed <-chan struct{}) {
 
 func (r handleRequest) reply(err error) {
 	defer r.conn.Close()
+	r.send(handleReply{Code: exit.Code(err), Message: errorText(err)})
+}
+
+func (r handleRequest) send(reply handleReply) {
 	_ = r.conn.SetDeadline(time.Now().Add(requestLimit))
-	_ = json.NewEncoder(r.conn).Encode(handleReply{exit.Code(err), errorText(err)}) // without it, the client uses the stores
+	_ = json.NewEncoder(r.conn).Encode(reply) // without it, the client uses the stores
 }
 
 var (
@@ -111,11 +139,11 @@ var (
 )
 
 // askRenewer returns the result of a request to the renewer of h. The error matches errNoReply if the
-// renewer is out of reach or does not reply within limit.
+// renewer is out of reach or neither replies nor acknowledges the request within limit.
 func askRenewer(h handle, request handleRequest, limit time.Duration) error {
 	path := socketPath(h)
-	if info, err := os.Lstat(filepath.Dir(path)); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
-		return errNoReply // another user could forge the reply
+	if !inOwnDirectory(path) {
+		return errNoReply
 	}
 	conn, err := net.DialTimeout("unix", path, limit)
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -127,8 +155,15 @@ func askRenewer(h handle, request handleRequest, limit time.Duration) error {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(limit))
 	var reply handleReply
-	if json.NewEncoder(conn).Encode(request) != nil || json.NewDecoder(conn).Decode(&reply) != nil {
+	replies := json.NewDecoder(conn)
+	if json.NewEncoder(conn).Encode(request) != nil || replies.Decode(&reply) != nil {
 		return errNoReply
+	}
+	if reply.ResultWithin > 0 {
+		_ = conn.SetDeadline(time.Now().Add(reply.ResultWithin))
+		if replies.Decode(&reply) != nil {
+			return errNoReply
+		}
 	}
 	if reply.Code != 0 {
 		return &exit.Error{Code: reply.Code, Err: errors.New(reply.Message)}

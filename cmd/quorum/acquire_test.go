@@ -132,7 +132,7 @@ func TestMaxHoldEndsAForgottenLock(t *testing.T) {
 func TestRunHasAFlagForTheMaximumHold(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
-	run(t, set, "run", "--max-hold", "2s", "key", "--", "sleep", "1000").expect(exit.Lost).mentions("--max-hold (2s)")
+	run(t, set, "run", "--max-hold", "2s", "key", "--", "sleep", "1000").expect(exit.Usage).mentions("--max-hold (2s)")
 	run(t, set, "run", "--max-hold", "-1s", "key", "--", "true").expect(exit.Usage)
 	runWith(t, []string{"QUORUM_MAX_HOLD=2s"}, set, "run", "--max-hold", "0", "other", "--", "true").expect(0)
 }
@@ -172,13 +172,18 @@ func TestReleaseFromAnotherMachineAfterTheVotesWereRaised(t *testing.T) {
 func TestOutageIsNotReportedAsALostLock(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 3)
-	handle := acquire(t, set, "--ttl", "1m", "key")
+	elsewhere := "export TMPDIR=" + t.TempDir()
+	handle := acquire(t, set, "--ttl", shortTTL.String(), "key")
 	nodes[0].Stop()
 	nodes[1].Stop()
-	runElsewhere(t, set, "held", defaultLimit, handle).expect(exit.Outage)
-	runElsewhere(t, set, "release", defaultLimit, handle).expect(exit.Outage)
+	local := begin(t, set, "release", handle)
+	held := beginAfter(t, set, elsewhere, "held", defaultLimit, handle)
+	beginAfter(t, set, elsewhere, "release", defaultLimit, handle).expect(exit.Outage).mentions("repeat quorum release")
+	held.expect(exit.Outage)
+	local.expect(exit.Outage).mentions(`cannot release "key"`)
 }
 
+// Clients of earlier releases do not wait for an outage to end.
 func TestRenewerAnswersAReleaseWhileTheStoresHang(t *testing.T) {
 	t.Parallel()
 	nodes, set := newRedisSet(t, 3)
@@ -187,8 +192,58 @@ func TestRenewerAnswersAReleaseWhileTheStoresHang(t *testing.T) {
 		node.Stall()
 		defer node.Resume()
 	}
-	run(t, set, "held", defaultLimit, handle).expect(exit.Outage) // later renewals have a longer timeout
-	run(t, set, "release", defaultLimit, handle).expect(exit.Outage).mentions(`cannot release "key"`)
+	for _, release := range []bool{false, true} { // after the check, renewals have a longer timeout
+		if err := askRenewer(mustParseHandle(t, handle), handleRequest{Release: release}, closeLimit); exit.Code(err) != exit.Outage {
+			t.Errorf("release %v: got %v, want an outage", release, err)
+		}
+	}
+}
+
+func TestAcquireStopsWaitingWhenItsScriptExits(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	acquire(t, set, "key")
+	script := start(t, testserver.Command(t, "sleep", "1000"), os.Environ())
+	pid := strconv.Itoa(script.Process.Pid)
+	waiter := begin(t, set, "acquire", "--pid", pid, "key")
+	awaitWaiting(t, waiter)
+	script.signal(syscall.SIGKILL)
+	waiter.expect(exit.Failed).mentions("stopped waiting", pid)
+	for _, invalid := range []string{pid, "0", "-1", "", "$$", "4294967297"} {
+		run(t, set, "acquire", "--pid="+invalid, "other").expect(exit.Usage).mentions("--pid")
+	}
+}
+
+func TestMaxHoldReleasesEveryLease(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	flags := append(repeatFlag("--also", "b", "c", "d", "e", "f"), "--max-ttl=10m", "--ttl=10m", "a")
+	handle := acquire(t, set, append(flags, "--max-hold=5s")...)
+	acquire(t, set, flags...)
+	runUnconfigured(t, "held", handle).expect(exit.Lost).mentions("has reached --max-hold")
+}
+
+func TestRenewerKeepsItsDirectoryOnlyForRelativePaths(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	file := write(t, "stores", set)
+	for flag, leaves := range map[string]bool{"--stores-file=" + file: true, "--stores-file=stores": false} {
+		handle := beginAfter(t, "", "cd "+filepath.Dir(file), "acquire", flag, "key").expect(0).stdout.String()
+		if directory, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", holderOf(t, set, "key").Pid)); err != nil || (directory == "/") != leaves {
+			t.Errorf("%s: the renewer is in %q, error %v", flag, directory, err)
+		}
+		run(t, set, "release", handle).expect(0)
+	}
+}
+
+func TestUsageErrorsFitTheSubcommand(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	if r := run(t, set, "acquire", "--ttl=1h", "key").expect(exit.Usage); strings.Contains(r.stderr.String(), "--once") {
+		t.Errorf("the error suggests a flag that quorum acquire lacks: %s", r.stderr)
+	}
+	run(t, set, "run", "--stores-file=/dev/stdin", "key", "--", "true").expect(exit.Usage).mentions("belongs to the command")
+	run(t, set, "force", "key").expect(exit.Usage).mentions("key is free")
 }
 
 func TestAbandonedAcquireLeavesNoProcess(t *testing.T) {

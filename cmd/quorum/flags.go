@@ -43,6 +43,13 @@ func (f *storeFlags) registerNext(cmd *cobra.Command) {
 	flags.DurationVar(&f.next.MaxTTL, "new-max-ttl", 0, "--max-ttl of the new set (default: same as the old set)")
 }
 
+// readsStandardInput reports whether one of the configuration files is standard input.
+func (f *storeFlags) readsStandardInput() bool {
+	return slices.ContainsFunc([]string{f.File, f.next.File, f.Config}, func(path string) bool {
+		return slices.Contains([]string{"/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"}, path)
+	})
+}
+
 // callsPerOperation is the ratio of the default ReleaseLimit to the default CallLimit.
 const callsPerOperation = 5
 

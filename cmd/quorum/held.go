@@ -3,11 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,31 +19,49 @@ import (
 )
 
 func newHeld() *cobra.Command {
-	return withHandle(checkHandle, &cobra.Command{
+	var slot bool
+	run := func(ctx context.Context, c *handleCommand) error { return printIfHeld(ctx, c, slot) }
+	cmd := withHandle(run, &cobra.Command{
 		Use:   "held [flags] HANDLE",
 		Short: "Check a lock from quorum acquire, and print its fencing token",
 		Long: `Print the fencing token if the lock that quorum acquire returned HANDLE for is still held.
 The exit code is 76 if it was lost or released, and 69 if too few stores are available to
 tell. The lock can still be lost immediately after the check.
 
-` + handleStoresHelp,
+` + handleHelp,
 	})
+	cmd.Flags().BoolVar(&slot, "slot", false, "print the number of the slot from quorum acquire --slots instead of the token")
+	return cmd
 }
 
-func checkHandle(ctx context.Context, stores *storeFlags, h handle, stdout, stderr io.Writer) error {
-	err := askRenewer(h, handleRequest{}, scaled(closeLimit, stores.callLimit))
-	switch {
-	case errors.Is(err, errRenewerDied):
-		err = &exit.Error{Code: exit.Lost, Err: fmt.Errorf("the process that renews %q has died, so the lock has expired or is about to; "+
-			"acquire it again", h.leases[len(h.leases)-1].key)}
-	case errors.Is(err, errNoReply):
-		err = forEachLease(ctx, stores, h, stderr, func(s *session, lease marshaledLease) error { return s.checkHeld(ctx, lease) })
+// printIfHeld prints the token, or the number of the slot.
+func printIfHeld(ctx context.Context, c *handleCommand, slot bool) error {
+	output := strconv.FormatInt(c.handle.token, 10)
+	if slot {
+		number, ok := c.handle.slot()
+		if !ok {
+			return exit.Usagef("--slot: %q was acquired without --slots", c.handle.last().key)
+		}
+		output = number
 	}
-	if err != nil {
+	if err := checkHandle(ctx, c); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(stdout, h.token)
-	return err
+	return printLines(c.stdout, output)
+}
+
+func checkHandle(ctx context.Context, c *handleCommand) error {
+	deadline := time.Now().Add(c.handle.last().ttl)
+	err := askRenewer(c.handle, handleRequest{Waits: true}, scaled(closeLimit, c.stores.callLimit))
+	if !errors.Is(err, errNoReply) {
+		return err
+	}
+	if reason := readReason(c.handle); reason != nil || errors.Is(err, errRenewerDied) {
+		return cmp.Or(reason, stoppedError(c.handle.last().key, "the process that renews it has died"))
+	}
+	return c.forEachLease(ctx, func(s *session, lease marshaledLease) error {
+		return retryDuringOutage(ctx, deadline, func() error { return s.explainOtherStores(ctx, lease, s.checkHeld(ctx, lease)) })
+	})
 }
 
 // checkHeld returns nil if a quorum of the stores has the votes of a lease. It does not renew them.

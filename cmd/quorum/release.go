@@ -7,8 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,8 +16,6 @@ import (
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
-const handleStoresHelp = "Select the same stores as for quorum acquire. With shared stores, any machine can use the handle."
-
 func newRelease() *cobra.Command {
 	return withHandle(releaseHandle, &cobra.Command{
 		Use:   "release [flags] HANDLE",
@@ -28,71 +24,52 @@ func newRelease() *cobra.Command {
 The exit code is 76 if the lock was lost or has already been released, and 69 if too few
 stores are available.
 
-` + handleStoresHelp,
+` + handleHelp,
 	})
 }
 
-// withHandle completes a subcommand whose only argument is a handle.
-func withHandle(run func(ctx context.Context, stores *storeFlags, h handle, stdout, stderr io.Writer) error, cmd *cobra.Command) *cobra.Command {
-	var stores storeFlags
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return exit.Usagef("expected the handle that quorum acquire printed: quorum %s HANDLE", cmd.Name())
-		}
-		return nil
-	}
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		h, err := parseHandle(args[0])
-		if errors.Is(err, errNotAHandle) && cmd.Name() == "release" {
-			return &advisedError{err, "if the handle is lost or the holder is stuck, use quorum force KEY"}
-		}
-		if err != nil {
-			return err
-		}
-		return run(cmd.Context(), &stores, h, cmd.OutOrStdout(), cmd.ErrOrStderr())
-	}
-	stores.Register(cmd)
-	stores.registerNext(cmd)
-	return cmd
-}
-
-func releaseHandle(ctx context.Context, stores *storeFlags, h handle, _, stderr io.Writer) error {
-	limit := closeLimit + time.Duration(len(h.leases)-1)*releaseWait // the renewer releases one lease at a time
-	err := askRenewer(h, handleRequest{Release: true}, scaled(limit, stores.callLimit))
+func releaseHandle(ctx context.Context, c *handleCommand) error {
+	h := c.handle
+	deadline := time.Now().Add(h.last().ttl)
+	err := askRenewer(h, handleRequest{Release: true, Waits: true}, replyLimit(h, c.stores.callLimit))
 	if !errors.Is(err, errNoReply) {
 		return err
 	}
-	if errors.Is(err, errRenewerDied) {
+	died := errors.Is(err, errRenewerDied)
+	reason := readReason(h)
+	if died || reason != nil {
 		removeSocket(socketPath(h))
 	}
-	return forEachLease(ctx, stores, h, stderr, func(s *session, marshaled marshaledLease) error {
-		lease, err := s.resumeCurrent(ctx, marshaled)
-		if err != nil {
-			return err
+	if wasLost := reason != nil && !died; wasLost {
+		if len(h.leases) > 1 {
+			_ = releaseInStores(ctx, c, time.Now()) // otherwise the other leases expire
 		}
-		return releaseLease(ctx, s, lease) // a renewer exits when its next renewal fails
-	})
-}
-
-// forEachLease opens the stores and calls fn for every lease of h, even after a failure.
-func forEachLease(ctx context.Context, stores *storeFlags, h handle, stderr io.Writer, fn func(*session, marshaledLease) error) error {
-	s, err := openSession(ctx, stores, stderr, quorum.MaxHold(0))
-	if err != nil {
-		return err
+		return reason
 	}
-	defer s.close(ctx)
-	for _, lease := range slices.Backward(h.leases) { // a slot comes after the lock on the number of slots
-		err = worseError(err, fn(s, lease))
+	err = releaseInStores(ctx, c, deadline)
+	switch code := exit.Code(err); {
+	case code == exit.Lost:
+		return cmp.Or(reason, err)
+	case code == exit.Outage && !died:
+		return &advisedError{err, "the lock may still be renewed, so repeat quorum release when quorum status shows that the stores are available"}
 	}
 	return err
 }
 
-// worseError returns the first error, unless only the second one reports a lost lock.
-func worseError(first, second error) error {
-	if exit.Code(second) == exit.Lost && exit.Code(first) != exit.Lost {
-		return second
-	}
-	return cmp.Or(first, second)
+// releaseInStores releases the leases without their renewer, which exits when its next renewal fails.
+// It waits for unavailable stores until the deadline.
+func releaseInStores(ctx context.Context, c *handleCommand, deadline time.Time) error {
+	return c.forEachLease(ctx, func(s *session, marshaled marshaledLease) error {
+		var lease *quorum.Lease
+		err := retryDuringOutage(ctx, deadline, func() (err error) {
+			lease, err = s.resumeCurrent(ctx, marshaled)
+			return s.explainOtherStores(ctx, marshaled, err)
+		})
+		if err != nil {
+			return err
+		}
+		return releaseLease(ctx, s, lease, deadline)
+	})
 }
 
 // resumeCurrent resumes a lease whose votes may have been raised to a higher token since it was marshaled.
@@ -120,11 +97,12 @@ func (s *session) resumeCurrent(ctx context.Context, marshaled marshaledLease) (
 	if err := s.checkHeld(ctx, marshaled); err != nil {
 		return nil, err
 	}
-	return nil, fmt.Errorf("%q is still held, but could not be released; try again: %w", marshaled.key, quorum.ErrNoQuorum)
+	return nil, fmt.Errorf("%q is still held, but could not be released: %w", marshaled.key, quorum.ErrNoQuorum)
 }
 
-func releaseLease(ctx context.Context, s *session, lease *quorum.Lease) error {
-	err := s.release(ctx, lease)
+// releaseLease waits for unavailable stores until the deadline.
+func releaseLease(ctx context.Context, s *session, lease *quorum.Lease, deadline time.Time) error {
+	err := retryDuringOutage(ctx, deadline, func() error { return s.release(ctx, lease) })
 	if errors.Is(err, quorum.ErrNoQuorum) {
 		return fmt.Errorf("cannot release %q, so it may remain locked until it expires: %w", lease.Key(), err)
 	}

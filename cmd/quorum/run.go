@@ -46,6 +46,7 @@ type runFlags struct {
 	orderName    string
 	order        quorum.Order
 	log          string // the path of the event log
+	pid          int32  // of the process to which quorum acquire ties the lock
 	noCommand    bool   // as in quorum acquire, which has no use for margin and grace
 }
 
@@ -199,6 +200,8 @@ func (r *runFlags) check(cmd *cobra.Command) (err error) {
 	switch {
 	case changed("once") && (len(r.also) > 0 || r.slots > 0 || r.shared):
 		return exit.Usagef("--once cannot be combined with --also, --slots or --shared")
+	case !r.noCommand && r.stores.readsStandardInput():
+		return exit.Usagef("quorum run cannot read its stores from standard input, which belongs to the command; use a file or QUORUM_STORES")
 	case r.again && !changed("once"):
 		return exit.Usagef("--again requires --once")
 	case len(r.also) > 0 && changed("slots"):
@@ -235,9 +238,13 @@ func (r *runFlags) deriveTiming() {
 func (r *runFlags) checkTiming() error {
 	switch {
 	case r.ttl > r.stores.MaxTTL:
+		once := ", or --once to run it once per period"
+		if r.noCommand {
+			once = ""
+		}
 		return exit.Usagef("--ttl %v exceeds --max-ttl (%v); the lock is renewed automatically, so the TTL need not cover the job; "+
-			"use --max-hold to limit a job's duration, or --once to run it once per period; "+
-			"a higher --max-ttl must be set on all clients and lengthens the quarantine of restarted stores", r.ttl, r.stores.MaxTTL)
+			"use --max-hold to limit a job's duration%s; "+
+			"a higher --max-ttl must be set on all clients and lengthens the quarantine of restarted stores", r.ttl, r.stores.MaxTTL, once)
 	case r.ttl <= 0:
 		return exit.Usagef("--ttl %v: must be positive and at most --max-ttl (%v)", r.ttl, r.stores.MaxTTL)
 	case r.stores.callLimit > r.ttl:

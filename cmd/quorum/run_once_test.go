@@ -67,7 +67,7 @@ func testOnce(t *testing.T, set string) {
 
 // max_hold leaves less of the lease than the margin.
 func TestOnceReleasesTheLockIfTheCommandIsNotStarted(t *testing.T) {
-	t.Setenv("QUORUM_MAX_HOLD", "25s")
+	t.Setenv("QUORUM_MAX_HOLD", "30.000001s")
 	set := stores(t)
 	run(t, set, "init", "--yes").expect(0)
 	r := run(t, set, "run", "--ttl", "1m", "--margin", "30s", "--once", "1", "job", "--", "true").expect(exit.Lost)

@@ -207,11 +207,11 @@ func TestLockIsHeldBesideAProcessThatCannotBeKilled(t *testing.T) {
 }
 
 func TestMaxHoldIsNamedAsTheCause(t *testing.T) {
-	for _, limit := range []string{"1s", "4s"} { // below and above the margin
+	for limit, code := range map[string]int{"1s": exit.Usage, "4s": exit.Lost} { // below and above the margin
 		t.Run(limit, func(t *testing.T) {
 			t.Parallel()
 			cmd := testserver.Command(t, binary, "run", "key", "--", "sleep", "1000")
-			start(t, cmd, append(environment(stores(t)), "QUORUM_MAX_HOLD="+limit)).expect(exit.Lost).mentions("max_hold (" + limit + ")")
+			start(t, cmd, append(environment(stores(t)), "QUORUM_MAX_HOLD="+limit)).expect(code).mentions("max_hold (" + limit + ")")
 		})
 	}
 }

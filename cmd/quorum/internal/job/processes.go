@@ -18,7 +18,7 @@ type process struct {
 	pid, parent, group int
 	state              byte // as in ps: Z is a zombie, T is stopped
 	name               string
-	started            uint64 // distinguishes processes that had the same ID; known only on Linux
+	started            uint64 // distinguishes processes that had the same ID; known only on Linux and macOS
 	ignored            uint64 // the ignored signals; bit 0 is signal 1
 }
 

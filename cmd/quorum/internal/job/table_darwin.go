@@ -29,6 +29,7 @@ func newProcess(p *unix.KinfoProc) process {
 		group:   int(p.Eproc.Pgid),
 		state:   states[p.Proc.P_stat],
 		name:    unix.ByteSliceToString(p.Proc.P_comm[:]),
+		started: uint64(p.Proc.P_starttime.Nano()),
 		ignored: uint64(p.Proc.P_sigignore),
 	}
 }

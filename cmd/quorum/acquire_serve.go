@@ -1,0 +1,157 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+// serve handles requests until the lock is released or n.end cancels ctx.
+func (n *renewer) serve(ctx context.Context, requests *requestListener, signals <-chan os.Signal) {
+	for _, lease := range n.leases {
+		context.AfterFunc(lease.Context(), func() { n.end(n.lossError(lease, context.Cause(lease.Context()))) })
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			n.abandon(context.Cause(ctx), requests)
+			return
+		case sig := <-signals:
+			n.end(stoppedError(n.key, "the process that renews it has died (%v)", sig))
+		case request := <-requests.incoming:
+			patience := n.acknowledge(request)
+			if !request.Release {
+				n.tasks.Go(func() { request.reply(n.check(ctx, patience)) }) // ends with ctx at the latest
+				continue
+			}
+			n.end(stoppedError(n.key, "it is being released"))
+			err := n.release(context.WithoutCancel(ctx), patience)
+			requests.close() // a repeated release must not wait for this process
+			request.reply(err)
+			return
+		}
+	}
+}
+
+// acknowledge returns for how long a request may wait for unavailable stores, and tells its client when
+// to expect the result.
+func (n *renewer) acknowledge(request handleRequest) (patience time.Duration) {
+	if !request.Waits {
+		return 0
+	}
+	request.send(handleReply{ResultWithin: 2*n.ttl + replyLimit(n.handle, n.session.callLimit)}) // a release has two steps
+	return n.ttl
+}
+
+// stoppedError explains why the renewals of a lock have stopped before it was lost.
+func stoppedError(key, format string, args ...any) error {
+	return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("the lock on %q has ended or is about to, because %s; acquire it again",
+		key, fmt.Sprintf(format, args...))}
+}
+
+// lossError explains the loss of a lease. It wraps cause.
+func (n *renewer) lossError(lease *quorum.Lease, cause error) error {
+	text := n.session.reporter.lossText(lease.Key(), cause)
+	switch {
+	case isLoss(cause, quorum.LostMaxHold):
+		text = fmt.Sprintf("%q has reached --max-hold", n.key)
+	case isLoss(cause, quorum.LostTakenOver, quorum.LostQuorum):
+		text += "; another user or machine may have released it with the handle"
+	}
+	return &exit.Error{Code: exit.Lost, Err: &displayError{cause, "lock lost: " + text + "; check whether the steps overlapped with another holder"}}
+}
+
+func isLoss(err error, reasons ...quorum.LossReason) bool {
+	lost, ok := errors.AsType[*quorum.LostError](err)
+	return ok && slices.Contains(reasons, lost.Reason)
+}
+
+// abandon ends a hold that was not released. A step may still be running, so the remaining leases are
+// left to expire, or to be released with the handle.
+func (n *renewer) abandon(reason error, requests *requestListener) {
+	if !isLoss(reason, quorum.LostMaxHold) { // that applies to all leases, so closing the session releases them
+		for _, lease := range n.leases {
+			_, _ = lease.Marshal() // if it fails, closing the session releases the lease
+		}
+	}
+	leaveReason(n.handle, reason)
+	requests.keepsFile = !errors.Is(reason, quorum.ErrLost)
+	requests.close()
+	removeOldReasons()
+}
+
+// check returns nil if the lock is held and still being renewed.
+func (n *renewer) check(ctx context.Context, patience time.Duration) error {
+	err := n.verify(ctx, patience)
+	n.checkScript()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// verify asks the stores whether every lease is still held. It prefers a loss to other errors.
+func (n *renewer) verify(ctx context.Context, patience time.Duration) error {
+	return retryDuringOutage(ctx, time.Now().Add(patience), func() (result error) {
+		for _, lease := range n.leases {
+			err := lease.Extend(ctx, n.currentTTL())
+			if errors.Is(err, quorum.ErrLost) {
+				return n.lossError(lease, err)
+			}
+			result = errors.Join(result, err)
+		}
+		return result
+	})
+}
+
+// currentTTL returns the TTL, which a membership change may have lowered.
+func (n *renewer) currentTTL() time.Duration {
+	ttl := n.ttl
+	sets := n.watcher.latest.Load()
+	for _, set := range []*storeSet{sets.set, sets.next} {
+		if set != nil {
+			ttl = min(ttl, set.maxTTL)
+		}
+	}
+	return ttl
+}
+
+// verifyWait bounds the check before a release for a client that does not wait, so that the reply
+// arrives in time. Otherwise the client would use the stores, and could take this release for an earlier one.
+const verifyWait = 2 * time.Second
+
+// release releases every lease. It verifies them first, because a release alone does not detect every loss.
+func (n *renewer) release(ctx context.Context, patience time.Duration) error {
+	wasValid := n.remaining() > 0
+	verifying, cancel := context.WithTimeout(ctx, max(patience, scaled(verifyWait, n.session.callLimit)))
+	defer cancel()
+	var result error
+	if err := n.verify(verifying, patience); exit.Code(err) == exit.Lost {
+		result = err
+	}
+	deadline := time.Now().Add(min(patience, n.remaining()))
+	for _, lease := range n.leases {
+		result = worseError(result, releaseLease(ctx, n.session, lease, deadline))
+	}
+	if wasValid && isLoss(result, quorum.LostExpired, quorum.LostMaxHold) { // the steps had finished by then
+		return fmt.Errorf("cannot release %q, which has expired since the release began: %w", n.key, quorum.ErrNoQuorum)
+	}
+	return result
+}
+
+// remaining returns the time until the first lease ends unless it is renewed.
+func (n *renewer) remaining() time.Duration {
+	left := n.ttl
+	for _, lease := range n.leases {
+		left = min(left, lease.Remaining())
+	}
+	return left
+}

@@ -1,0 +1,117 @@
+//go:build unix
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+const handleHelp = `If HANDLE is -, it is read from standard input, which other users cannot see. During an outage,
+the command waits for up to the lock's --ttl.
+
+The user and machine that ran quorum acquire need no configuration. Elsewhere, select the
+same stores as for quorum acquire, or the exit code is 78.`
+
+// outageNoticeDelay is how long quorum held and quorum release wait silently.
+const outageNoticeDelay = 2 * time.Second
+
+// handleCommand is an invocation of quorum held or quorum release.
+type handleCommand struct {
+	handle         handle
+	stores         storeFlags
+	configErr      error // matters only if the renewer is out of reach
+	quiet          bool
+	stdout, stderr io.Writer
+}
+
+// withHandle completes a subcommand whose only argument is a handle.
+func withHandle(run func(context.Context, *handleCommand) error, cmd *cobra.Command) *cobra.Command {
+	c := &handleCommand{}
+	c.stores.Register(cmd)
+	c.stores.registerNext(cmd)
+	cmd.Flags().BoolVar(&c.quiet, "quiet", false, "suppress the message about waiting for the stores")
+	configure := cmd.PreRunE
+	cmd.PreRunE = nil
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return exit.Usagef("expected the handle that quorum acquire printed, or - for standard input: quorum %s HANDLE", cmd.Name())
+		}
+		return nil
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if args[0] == "-" && c.stores.readsStandardInput() {
+			return exit.Usagef("the handle and the configuration cannot both come from standard input; put the configuration in a file")
+		}
+		c.handle, err = readHandle(args[0], cmd.InOrStdin())
+		if errors.Is(err, errNotAHandle) && cmd.Name() == "release" {
+			return &advisedError{err, "if the handle is lost or the holder is stuck, use quorum force KEY"}
+		}
+		if err != nil {
+			return err
+		}
+		c.configErr = configure(cmd, args)
+		c.stdout, c.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
+		notice := time.AfterFunc(scaled(outageNoticeDelay, c.stores.callLimit), c.reportWaiting)
+		defer notice.Stop()
+		return run(cmd.Context(), c)
+	}
+	return cmd
+}
+
+func (c *handleCommand) reportWaiting() {
+	if lease := c.handle.last(); !c.quiet {
+		message(c.stderr, "waiting up to %v for the stores of %q", lease.ttl, lease.key)
+	}
+}
+
+// forEachLease opens the stores and calls fn for every lease of the handle, even after a failure.
+func (c *handleCommand) forEachLease(ctx context.Context, fn func(*session, marshaledLease) error) error {
+	if c.configErr != nil {
+		return c.configErr
+	}
+	s, err := openSession(ctx, &c.stores, c.stderr, quorum.MaxHold(0))
+	if err != nil {
+		return err
+	}
+	defer s.close(ctx)
+	for _, lease := range slices.Backward(c.handle.leases) { // a slot comes after the lock on the number of slots
+		err = worseError(err, fn(s, lease))
+	}
+	return err
+}
+
+// worseError returns the first error, unless only the second one reports a lost lock.
+func worseError(first, second error) error {
+	if exit.Code(second) == exit.Lost && exit.Code(first) != exit.Lost {
+		return second
+	}
+	return cmp.Or(first, second)
+}
+
+// explainOtherStores replaces a failure if the lease was acquired on another set, because the session's
+// stores then prove nothing about it. A success stands, because a membership change moves leases.
+func (s *session) explainOtherStores(ctx context.Context, lease marshaledLease, failure error) error {
+	if failure == nil {
+		return nil
+	}
+	canceled, cancel := context.WithCancel(ctx)
+	cancel() // Resume then compares the sets, but contacts no store
+	if _, err := s.Resume(canceled, lease.data); !errors.Is(err, quorum.ErrMismatch) {
+		return failure
+	}
+	return &advisedError{
+		&exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("cannot tell whether %q is still held, because it was acquired on other stores", lease.key)},
+		"select the same stores, store names and --max-ttl as for quorum acquire; quorum config shows the current ones",
+	}
+}

@@ -1,0 +1,122 @@
+//go:build linux
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/testserver"
+)
+
+// runUnconfigured is like run in a directory where the configuration file is missing.
+func runUnconfigured(t *testing.T, args ...string) *running {
+	t.Helper()
+	return runWith(t, []string{"QUORUM_CONFIG=missing.yaml"}, "", args...)
+}
+
+func mustParseHandle(t *testing.T, text string) handle {
+	t.Helper()
+	h, err := parseHandle(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func TestHandleNeedsTheStoresOnlyElsewhere(t *testing.T) {
+	t.Parallel()
+	handle := acquire(t, stores(t), "key")
+	for _, command := range []string{"held", "release"} {
+		runElsewhere(t, stores(t), command, handle).expect(exit.Mismatch).mentions(`"key"`, "same stores")
+		runElsewhere(t, "", command, "--config=missing.yaml", handle).expect(exit.Usage).mentions("missing.yaml")
+		runUnconfigured(t, command, "--quiet", handle).expect(0)
+	}
+}
+
+func TestHandleComesFromStandardInput(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	input := "exec <" + write(t, "handle", "\ufeff"+acquire(t, set, "key")+"\r\n")
+	beginAfter(t, set, "exec </dev/null", "held", "-").expect(exit.Usage).mentions("is empty")
+	beginAfter(t, set, "exec </dev/zero", "held", "-").expect(exit.Usage).mentions("not a complete handle")
+	beginAfter(t, set, input, "held", "--stores-file=/dev/stdin", "-").expect(exit.Usage).mentions("cannot both")
+	beginAfter(t, set, input, "release", "-").expect(0)
+}
+
+func TestHeldAndReleaseWaitOutAnOutage(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 1)
+	var commands []func() *running
+	for place, directory := range map[string]string{"here": os.TempDir(), "elsewhere": t.TempDir()} {
+		for _, command := range []string{"held", "release"} {
+			handle := acquire(t, set, "--ttl=1m", defaultLimit, command+"-"+place)
+			commands = append(commands, func() *running {
+				return start(t, testserver.Command(t, binary, command, defaultLimit, handle), append(environment(set), "TMPDIR="+directory))
+			})
+		}
+	}
+	nodes[0].Stall()
+	var waiting []*running
+	for _, begin := range commands {
+		waiting = append(waiting, begin())
+	}
+	for _, r := range waiting {
+		eventually(t, time.Minute, "the command to wait", func() bool { return r.stderr.String() != "" })
+	}
+	nodes[0].Resume()
+	for _, r := range waiting {
+		r.expect(0).mentions("waiting up to 1m")
+	}
+	run(t, set, "status", "release-here").expect(0)
+	run(t, set, "status", "release-elsewhere").expect(0)
+}
+
+func TestReasonForALossOutlivesTheRenewer(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	handle := acquire(t, set, "--ttl=1m", "--also=other", "key")
+	renewer := holderOf(t, set, "key")
+	run(t, set, "force", "--yes", "--label=operator", "key").expect(0)
+	run(t, set, "held", handle).expect(exit.Lost).mentions("by operator")
+	awaitExit(t, renewer)
+	runUnconfigured(t, "held", handle).expect(exit.Lost).mentions("by operator")
+	run(t, set, "status", "other").expect(exit.Held)
+	run(t, set, "release", handle).expect(exit.Lost).mentions("by operator")
+	run(t, set, "status", "other").expect(0)
+	if _, err := os.Stat(filepath.Dir(socketPath(mustParseHandle(t, handle)))); err == nil {
+		t.Error("the release has left the directory of the socket")
+	}
+}
+
+func TestOnlyOldReasonsAreRemoved(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	old, recent := handle{token: 1}, handle{token: 2}
+	for _, h := range []handle{old, recent} {
+		if err := os.Mkdir(filepath.Dir(socketPath(h)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		leaveReason(h, os.ErrClosed)
+	}
+	if err := os.Chtimes(reasonPath(socketPath(old)), time.Time{}, time.Now().Add(-2*reasonLifetime)); err != nil {
+		t.Fatal(err)
+	}
+	removeOldReasons()
+	if left, _ := os.ReadDir(os.TempDir()); len(left) != 1 || readReason(recent) == nil {
+		t.Errorf("got %v, want only the directory of the recent reason", left)
+	}
+}
+
+func TestHeldPrintsTheSlot(t *testing.T) {
+	t.Parallel()
+	set := stores(t)
+	for _, label := range []string{"first", "second"} {
+		slot := run(t, set, "held", "--slot", acquire(t, set, "--slots=2", "--label", label, "pool")).expect(0).stdout.String()
+		run(t, set, "status", "pool#"+strings.TrimSpace(slot)).expect(exit.Held).output(label)
+	}
+	run(t, set, "held", "--slot", acquire(t, set, "key")).expect(exit.Usage).mentions("without --slots")
+}

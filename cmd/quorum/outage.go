@@ -1,0 +1,27 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+// The pause between two attempts during an outage doubles within these limits.
+const (
+	firstOutagePause   = 100 * time.Millisecond
+	longestOutagePause = 500 * time.Millisecond
+)
+
+// retryDuringOutage calls try, and repeats it until the deadline while too few stores are available.
+// It returns the last result.
+func retryDuringOutage(ctx context.Context, deadline time.Time, try func() error) error {
+	for delay := firstOutagePause; ; delay = min(2*delay, longestOutagePause) {
+		err := try()
+		if exit.Code(err) != exit.Outage || !time.Now().Before(deadline) || !pause(ctx, delay) {
+			return err
+		}
+	}
+}
