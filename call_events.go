@@ -30,6 +30,7 @@ func (c *call) run(ctx context.Context, steps func() error) error {
 	if err == nil {
 		return nil
 	}
+	err = c.withClosed(err)
 	if c.key != "" {
 		err = withReasons(err, func(e *OpError) { e.Key = c.key })
 	}
@@ -42,6 +43,18 @@ func (c *call) run(ctx context.Context, steps func() error) error {
 		c.locker.reports.emit(e)
 	}
 	return err
+}
+
+// withClosed makes err match ErrClosed if Close has ended one of the call's leases.
+func (c *call) withClosed(err error) error {
+	var lost *LostError
+	if !errors.As(err, &lost) || lost.Reason != LostClosed || errors.Is(err, ErrClosed) {
+		return err
+	}
+	if err == lost {
+		err = c.locker.backend().opError(c.settings.op, lost.Key, lost)
+	}
+	return withReasons(err, func(e *OpError) { e.reasons = slices.Insert(e.reasons, 0, ErrClosed) })
 }
 
 // start records that the call owes its observers an outcome.

@@ -14,7 +14,8 @@ import (
 // OnNewLeader makes [Locker.Elect] call fn with the leader's label within about a second of each
 // change, including when this candidate is elected. The label ends with the host, process ID and
 // start time; [Locker.WatchLeader] omits them. Calls to fn never overlap each other or a term of
-// this candidate. Other operations ignore the option.
+// this candidate, so a slow fn delays the term, and counts toward [Heartbeat] and [MaxHold].
+// Other operations ignore the option.
 func OnNewLeader(fn func(label string)) Option {
 	return Option{"OnNewLeader", true, func(s *settings) { s.onLeader = fn }}
 }
@@ -66,6 +67,7 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
 		Acquire:      e.campaign,
+		Accept:       e.accept,
 		Lead:         func(ctx context.Context, lease *Lease) (bool, error) { return e.lead(ctx, lease, fn) },
 		Decline:      e.decline,
 		Hold:         l.holdPreference,
@@ -113,11 +115,16 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 	return e.won, err
 }
 
+// accept ends the campaign that has won lease.
+func (e *candidacy) accept(ctx context.Context, lease *Lease) {
+	e.call.refresh(ctx, lease)
+	e.call.deliver(lease)
+}
+
 // lead runs one term, and reports whether its lock was lost.
 func (e *candidacy) lead(ctx context.Context, lease *Lease, fn func(context.Context, *Lease) error) (lost bool, err error) {
 	e.won = nil
-	e.call.refresh(ctx, lease)
-	e.call.deliver(lease)
+	lease.Heartbeat() // OnNewLeader may have used up part of the interval
 	err = runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
 	return errors.Is(lease.owned().Err(), ErrLost), err // fn's error may refer to another lock
 }

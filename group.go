@@ -86,9 +86,6 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 	}
 	if lost := (*LostError)(nil); errors.As(g.Err(), &lost) {
 		err = lost
-		if lost.Reason == LostClosed {
-			err = c.locker.backend().opError(wait.op, lost.Key, ErrClosed, lost)
-		}
 	}
 	if err != nil {
 		c.discard(ctx, g.leases...)
@@ -171,7 +168,7 @@ func (g *Group) Err() error {
 func (g *Group) Heartbeat() {
 	if !g.isZero() {
 		for _, lease := range g.leases {
-			lease.latest().Heartbeat()
+			lease.Heartbeat()
 		}
 	}
 }

@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 )
 
 // A lease has an owner if something other than its holder releases it: a function that runs under
@@ -93,13 +94,23 @@ func (l *Lease) passOwnerTo(successor *Lease) {
 	}
 	successor.ctx, l.ctx = successor.ctx.withOwner(l.ctx.owner), l.ctx.withOwner(nil)
 	successor.updateValidity()
-	l.successor.Store(successor)
+	shared := l.lineage.Load()
+	if shared == nil {
+		shared = new(lineage)
+	}
+	successor.lineage.Store(shared)
+	shared.latest.Store(successor)
+	l.lineage.Store(shared)
 }
+
+// lineage is shared by the leases that an owner has held through promotions. It refers only to the
+// latest, so the others can be garbage collected.
+type lineage struct{ latest atomic.Pointer[Lease] }
 
 // latest returns the lease that the owner of l holds now: l, or the result of its last promotion.
 func (l *Lease) latest() *Lease {
-	for next := l.successor.Load(); next != nil; next = l.successor.Load() {
-		l = next
+	if shared := l.lineage.Load(); shared != nil {
+		return shared.latest.Load()
 	}
 	return l
 }
@@ -115,11 +126,15 @@ func (o *ownedLease) Release(ctx context.Context) error {
 	return o.onLatest(func(l *Lease) error { return l.Release(ctx) })
 }
 
+func (o *ownedLease) endForClose() {
+	_ = o.onLatest(func(l *Lease) error { l.endForClose(); return nil })
+}
+
 // onLatest calls op with the latest lease, and again if a concurrent promotion has replaced that.
 func (o *ownedLease) onLatest(op func(*Lease) error) error {
 	for {
 		l := (*Lease)(o).latest()
-		if err := op(l); l.successor.Load() == nil {
+		if err := op(l); l.latest() == l {
 			return err
 		}
 	}

@@ -34,6 +34,9 @@ type Candidate[L any] struct {
 	// Acquire waits for the lock on Key. If OnLeader is set, it may pass the holders that it learns
 	// of to onHolder.
 	Acquire func(ctx context.Context, onHolder func(label string)) (L, error)
+	// Accept starts the limits on holding a lease. It is called before the candidate calls or waits for
+	// OnLeader, so that a stuck callback cannot keep the lock.
+	Accept func(ctx context.Context, lease L)
 	// Lead does the leader's work, releases the lease and reports whether it was lost.
 	Lead func(ctx context.Context, lease L) (lost bool, err error)
 	// Decline releases a lease under which no work was done.
@@ -112,17 +115,28 @@ func (c *Candidate[L]) awaitTerm(ctx context.Context) (none L, _ error) {
 			c.Decline(ctx, lease)
 			return none, err
 		}
-		if c.Preference != Yields {
-			return lease, nil
-		}
-		announcement := c.Owner(ctx, c.Key+PreferredSuffix)
-		c.handover.judge(announcement, c.FollowsCrash(lease))
-		if announcement == "" || c.handover.doubts() {
+		announcement := c.checkHandover(ctx, lease)
+		if announcement == "" {
+			c.Accept(ctx, lease)
 			return lease, nil
 		}
 		c.Decline(ctx, lease)
 		c.handover.begin(announcement)
 	}
+}
+
+// checkHandover judges the last handover, and returns the announcement of the preferred candidate that
+// should lead instead of this one, or "".
+func (c *Candidate[L]) checkHandover(ctx context.Context, lease L) string {
+	if c.Preference != Yields {
+		return ""
+	}
+	announcement := c.Owner(ctx, c.Key+PreferredSuffix)
+	c.handover.judge(announcement, c.FollowsCrash(lease))
+	if c.handover.doubts() {
+		return ""
+	}
+	return announcement
 }
 
 // campaign blocks until the candidate is elected.

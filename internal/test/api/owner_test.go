@@ -2,9 +2,12 @@ package api_test
 
 import (
 	"context"
+	"errors"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/storetest"
@@ -45,6 +48,120 @@ func TestDoReleasesAPromotionThatCompletesAsItsFunctionReturns(t *testing.T) {
 			promoter.Wait()
 			b.settle()
 			b.checkEmpty("k")
+		})
+	}
+}
+
+// The promotion completes after Close has listed the leases, while an observer delays it.
+func TestCloseFollowsAConcurrentPromotion(t *testing.T) {
+	for _, cleanup := range []time.Duration{0, 2 * time.Minute} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			b.inject(storetest.Always(storetest.Latency(2*time.Millisecond)), 0, 1, 2)
+			l := b.locker(quorum.Observe(func(e quorum.Event) {
+				if e.Kind == quorum.EventFailed {
+					time.Sleep(5 * time.Millisecond)
+				}
+			}))
+			must(t, l, "a")
+			var calls sync.WaitGroup
+			defer calls.Wait()
+			for range 2 {
+				calls.Go(func() { _, _ = l.Acquire(t.Context(), "a") })
+			}
+			calls.Go(func() {
+				_ = l.Do(t.Context(), "b", func(ctx context.Context, reader *quorum.Lease) error {
+					time.Sleep(time.Second)
+					if _, err := reader.Promote(ctx); err != nil {
+						t.Error(err)
+					}
+					if time.Sleep(time.Second); ctx.Err() == nil {
+						t.Error("Close has not canceled the function")
+					}
+					time.Sleep(cleanup)
+					return nil
+				}, quorum.Shared())
+			})
+			time.Sleep(time.Second + 3*time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := l.Close(ctx); (err != nil) != (cleanup > 0) || errors.Is(err, quorum.ErrNoQuorum) {
+				t.Errorf("Close = %v with a cleanup of %v", err, cleanup)
+			}
+		})
+	}
+}
+
+func TestHeartbeatFollowsAPromotionInsideDo(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		err := b.locker().Do(t.Context(), "k", func(ctx context.Context, reader *quorum.Lease) error {
+			_, err := reader.Promote(ctx)
+			for range 10 {
+				time.Sleep(time.Second)
+				reader.Heartbeat()
+			}
+			return err
+		}, quorum.Shared(), quorum.Heartbeat(3*time.Second))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestPromotionsInsideDoAreNotRetained(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, b *bed) {
+		err := b.locker().Do(t.Context(), "k", func(ctx context.Context, lease *quorum.Lease) (err error) {
+			var writers []weak.Pointer[quorum.Lease]
+			for range 3 {
+				if lease, err = lease.Promote(ctx); err != nil {
+					return err
+				}
+				writers = append(writers, weak.Make(lease))
+				if err := lease.Demote(ctx); err != nil {
+					return err
+				}
+			}
+			b.settle()
+			if runtime.GC(); writers[0].Value() != nil {
+				t.Error("a lease that a later promotion has replaced is still reachable")
+			}
+			return nil
+		}, quorum.Shared())
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestLimitsOnHoldingCoverAStuckOnNewLeader(t *testing.T) {
+	idle := func(context.Context, *quorum.Lease) error { return nil }
+	for _, limit := range []quorum.Option{quorum.Heartbeat(5 * time.Second), quorum.MaxHold(time.Minute)} {
+		for _, hasPredecessor := range []bool{false, true} { // if so, the callback is stuck before the election
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				if hasPredecessor {
+					must(t, b.locker(), "k", quorum.NoRenew(), quorum.TTL(2*time.Second))
+				}
+				l, stuck := b.locker(), quorum.OnNewLeader(func(string) { <-t.Context().Done() })
+				go func() { _ = l.Elect(t.Context(), "k", idle, stuck, limit) }() // exits when the test ends
+				time.Sleep(4 * time.Second)
+				if err := b.locker().Elect(t.Context(), "k", idle, quorum.Wait(2*time.Minute)); err != nil {
+					t.Errorf("the other candidate did not take over: %v", err)
+				}
+			})
+		}
+	}
+}
+
+func TestOnceReportsCloseAtEachStep(t *testing.T) {
+	for at := 5 * time.Millisecond; at < 200*time.Millisecond; at += 10 * time.Millisecond {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			b.inject(storetest.Always(storetest.Latency(20*time.Millisecond)), 0, 1, 2)
+			l := b.locker()
+			time.AfterFunc(at, func() { _ = l.Close(t.Context()) })
+			err := l.Once(t.Context(), "k", "1", func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(0))
+			if err != nil && !errors.Is(err, quorum.ErrClosed) {
+				t.Errorf("after Close at %v, Once = %v, want ErrClosed", at, err)
+			}
+			time.Sleep(10 * time.Second)
 		})
 	}
 }
