@@ -9,10 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 // In these tests, the first machine records a tick on all of its stores after its lease has expired. A
@@ -264,6 +266,55 @@ func TestOnceConfirmsATickThatOnlyAMinorityHas(t *testing.T) {
 		runsWithout(2) // this call finds the tick on store 0 only
 		if runsWithout(0) {
 			t.Error("the tick ran again after a call had returned nil for it")
+		}
+	})
+}
+
+// disconnect makes the given stores refuse every request.
+func (b *bed) disconnect(stores ...int) {
+	b.inject(storetest.Always(storetest.Fail(quorum.Undelivered(storetest.ErrSpoiled))), stores...)
+}
+
+// The only store that still has the tick is away for a second as the others leave quarantine.
+func TestTickSurvivesABriefOutageAfterTwoRestarts(t *testing.T) {
+	for range 10 { // the order of the two recoveries varies
+		synctest.Test(t, func(t *testing.T) {
+			b, runs := newBed(t, 3, quorum.Consensus(), memstore.Forgetful()), 0
+			job := func(context.Context, *quorum.Lease) error { runs++; return nil }
+			first := b.locker()
+			b.disconnect(1)
+			if err := first.Once(t.Context(), "job", "1", job); err != nil {
+				t.Fatal(err)
+			}
+			b.heal(1)
+			b.memory[1].Restart(true)
+			b.memory[2].Restart(false)
+			_, _ = first.TryAcquire(t.Context(), "other", quorum.AskOrder(quorum.AllAtOnce)) // starts the quarantines
+			_ = first.Close(t.Context())
+			time.Sleep(61 * time.Second)
+
+			b.disconnect(0)
+			time.AfterFunc(time.Second, func() { b.heal(0) })
+			if err := b.locker().Once(t.Context(), "job", "1", job); err != nil || runs != 1 {
+				t.Errorf("Once = %v after %d runs of a recorded tick, want one run", err, runs)
+			}
+		})
+	}
+}
+
+// One store returns empty after 10 s, and its recovery waits in vain for another.
+func TestOnceRecordsASuccessAfterTheLongestRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
+		err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
+			time.Sleep(time.Second)
+			b.memory[0].Restart(false)
+			b.disconnect(0, 2)
+			time.AfterFunc(10*time.Second, func() { b.heal(0) })
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
 		}
 	})
 }

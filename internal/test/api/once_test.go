@@ -297,7 +297,7 @@ func TestOnceBoundsAndReportsWaitToRecordCompletion(t *testing.T) {
 		if !errors.Is(err, quorum.ErrNotRemembered) {
 			t.Errorf("Once = %v, want ErrNotRemembered", err)
 		}
-		within(t, "Once", time.Since(start), 2*time.Minute, 2*time.Minute+10*time.Second)
+		within(t, "Once", time.Since(start), 3*time.Minute, 3*time.Minute+10*time.Second)
 		if warnings := b.eventsOf(quorum.EventAdvice); len(warnings) != 1 || !errors.Is(warnings[0].Err, errDown) {
 			t.Errorf("warnings = %v, want one with the stores' error", warnings)
 		}
@@ -372,7 +372,7 @@ func TestOnceRecordsATickAfterAnOutageThatEndedItsLease(t *testing.T) {
 		low, high       time.Duration
 	}{
 		{"the stores return", 2 * time.Minute, time.Hour, nil, 2 * time.Minute, 122 * time.Second},
-		{"the stores return too late", time.Hour, time.Hour, quorum.ErrNotRemembered, 125 * time.Second, 126 * time.Second},
+		{"the stores return too late", time.Hour, time.Hour, quorum.ErrNotRemembered, 185 * time.Second, 186 * time.Second},
 		{"the Locker is closed", time.Hour, time.Minute, quorum.ErrNotRemembered, time.Minute, 61 * time.Second},
 		{"the stores return while Close waits", 5 * time.Second, time.Second, nil, 5 * time.Second, 7 * time.Second},
 	} {
