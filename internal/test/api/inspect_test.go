@@ -492,7 +492,6 @@ func TestLookupCountsOnlyOwnersWithQuorum(t *testing.T) {
 		{"minority", 1, storetest.Latency(0), 0, 0},
 		{"hung store is not needed", 3, storetest.Hang(), 1, time.Millisecond},
 		{"slow store completes the quorum", 2, slow, 1, 500 * time.Millisecond},
-		{"hung store leaves a doubt", 2, storetest.Hang(), 0, time.Second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -518,6 +517,46 @@ func TestLookupCountsOnlyOwnersWithQuorum(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLookupInDoubtDoesNotReportAFreeKey(t *testing.T) {
+	refused := storetest.Fail(storetest.ErrSpoiled)
+	for name, tc := range map[string]struct {
+		fault           storetest.Fault
+		votes, deadline time.Duration // how long the votes and the caller's context last
+		want            error
+		took            time.Duration
+	}{
+		"failed store":    {refused, time.Minute, time.Minute, quorum.ErrNoQuorum, time.Second},
+		"hung store":      {storetest.Hang(), time.Minute, time.Minute, quorum.ErrNoQuorum, 2 * time.Second},
+		"interrupted":     {storetest.Latency(80 * time.Millisecond), time.Minute, 50 * time.Millisecond, context.DeadlineExceeded, 50 * time.Millisecond},
+		"transient votes": {refused, 20 * time.Millisecond, time.Minute, nil, 100 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				b.holdAsContender("k", tc.votes, 0)
+				b.inject(storetest.Always(tc.fault), 2)
+				ctx, cancel := context.WithTimeout(t.Context(), tc.deadline)
+				defer cancel()
+				start := time.Now()
+				if usage, err := b.locker().Lookup(ctx, "k"); !errors.Is(err, tc.want) {
+					t.Errorf("got %v, %v, want the error %v", usage, err, tc.want)
+				}
+				within(t, "Lookup", time.Since(start), 0, tc.took)
+				time.Sleep(time.Second) // lets the remaining read end
+			})
+		})
+	}
+}
+
+func TestLookupFindsANewLeaseAfterOneOfItsStoresFails(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		must(t, b.locker(), "k")
+		b.disconnect(b.queryOrder("k")[0])
+		if usage, err := b.locker().Lookup(t.Context(), "k"); len(usage.Holders) != 1 {
+			t.Errorf("got %v, %v, want one holder", usage, err)
+		}
+	})
 }
 
 func TestLookupErrors(t *testing.T) {
