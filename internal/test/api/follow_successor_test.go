@@ -227,3 +227,33 @@ func TestClientWithACappedTTLResumesALeaseOfTheJointSet(t *testing.T) {
 		}
 	})
 }
+
+// The second change differs from the abandoned one only in that it keeps MaxTTL. An earlier release
+// would have given the first change the same fingerprint, so the lower limit stays until the end.
+func TestLateClientAcceptsTheChangeAfterAnAbandonedOne(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, b *bed) {
+		old := layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}
+		abandoned := rollout{b, old, layout{stores: threeStores.stores, maxTTL: 30 * time.Second}}
+		next := rollout{b, old, layout{stores: threeStores.stores, maxTTL: time.Minute}}
+		client := b.lockerFor(old)
+		lease := must(t, client, "k")
+		if _, err := quorum.DuringChange(t.Context(), client, b.lockerFor(abandoned.new)); err != nil {
+			t.Fatal(err)
+		}
+		abandoned.advance(5*time.Second, quorum.ChangeJoining)
+		abandoned.advance(5*time.Second, quorum.ChangeOld)
+		next.advance(0, quorum.ChangeJoining)
+		between, err := quorum.DuringChange(t.Context(), client, b.lockerFor(next.new))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer between.Close(t.Context())
+		if _, err := client.Acquire(t.Context(), "long", quorum.TTL(time.Minute)); !errors.Is(err, quorum.ErrInvalidTTL) {
+			t.Errorf("Acquire = %v during the change, want ErrInvalidTTL", err)
+		}
+		next.advance(time.Minute, quorum.ChangeDone)
+		if err := lease.Extend(t.Context(), time.Minute); err != nil {
+			t.Error(err)
+		}
+	})
+}
