@@ -84,3 +84,17 @@ func TestNameWhoseValueBelongsToOnceIsRejected(t *testing.T) {
 		}
 	})
 }
+
+func TestLowerDefaultTTLDoesNotStopRun(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster) {
+		p := c.join(names(2), quorum.TTL(30*time.Second))
+		time.Sleep(time.Minute)
+		if err := p.locks.Configure(quorum.TTL(8 * time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		c.join(names(2))
+		time.Sleep(time.Minute)
+		p.mustBeRunning(t)
+		c.settle("join", 2, limit)
+	})
+}
