@@ -18,7 +18,7 @@ import (
 // reports the Locker's releases to internal/engine/leftovers, and handles the attempts that meet them.
 
 // errLeftovers replaces ErrHeld if the Locker could not remove its own votes in time.
-var errLeftovers error = &specificError{
+var errLeftovers = &specificError{
 	"the stores have not acknowledged this client's release of its earlier votes; try again", ErrNoQuorum,
 }
 
