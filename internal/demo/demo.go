@@ -57,7 +57,7 @@ func run(ctx context.Context, out io.Writer, c Config, now clock.Clock) error {
 	if c.Open == nil {
 		d.nodes = startNodes(d.clock, "a", "b", "c", "d", "e")
 		for _, n := range d.nodes.list {
-			n.onRecovery = func() { d.screen.event("store %s left quarantine; tokens skip any that it may have issued", n.Name()) }
+			n.onRecovery = func() { d.screen.event("store %s left quarantine; tokens jump ahead so that none repeats", n.Name()) }
 		}
 		d.Open, d.MaxTTL = d.nodes.open, lockTTL
 		stores = fmt.Sprintf("%d in-memory stores", len(d.nodes.list))

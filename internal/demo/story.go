@@ -119,7 +119,7 @@ func (s *stage) restartEmpty(ctx context.Context) error {
 	if state.Quarantine {
 		return fmt.Errorf("store a is still quarantined after %v", waited)
 	}
-	s.say("%.0fs later, store a votes again; tokens skip any that it may have issued", waited.Seconds())
+	s.say("%.0fs later, store a votes again; tokens jump ahead so that none repeats", waited.Seconds())
 	return nil
 }
 
