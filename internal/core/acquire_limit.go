@@ -62,11 +62,20 @@ func (l *Lease) adjustLimit(now clock.Instant) {
 // acquireLimit returns the timeout of a request for a vote or for a place in a queue. It does not grow
 // beyond a third of the TTL, because the lease could not be renewed on slower stores.
 func (q *Quorum) acquireLimit() time.Duration {
+	if q.Promoting() {
+		return q.promotion.limit
+	}
 	limit := q.cfg.CallLimit
 	if q.round.n > 0 { // failedRounds concerns renewals
 		return limit
 	}
 	return max(limit, min(limit<<q.failedRounds, q.ttl/3))
+}
+
+// promotionLimit returns the timeout for the calls of a promotion. It allows for twice the response time of the
+// round that counted the readers, because a conversion that times out costs the reader its vote.
+func (q *Quorum) promotionLimit() time.Duration {
+	return max(q.cfg.CallLimit, min(2*q.quorumRoundTrip(), q.cfg.AttemptTimeout/3))
 }
 
 // lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.

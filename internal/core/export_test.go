@@ -2,3 +2,13 @@ package core
 
 // Notices returns and clears the pending notices.
 func (l *Lease) Notices() []Notice { return l.AppendNotices(nil) }
+
+// Stalled reports whether an undecided attempt awaits neither a response nor a retry, so that only its
+// deadline would end it.
+func (q *Quorum) Stalled() bool {
+	return q.phase == PhaseAcquiring && q.membersWhere(func(m *member) bool {
+		confirming := m.vote == granted && m.responseDue()
+		pausing := m.retryPaused() && !m.slow
+		return m.awaited() || confirming || pausing
+	}) == 0
+}

@@ -200,6 +200,9 @@ func (st *queueState) drive(sc *queueScope, i int, event func(l *core.Lease, now
 	c := &st.clients[i]
 	c.l = c.l.Clone()
 	event(c.l, st.now)
+	if c.l.Quorum().Stalled() {
+		return errStalled
+	}
 	for _, call := range c.l.Calls() {
 		if c.calls[call.Store].req != nil {
 			return fmt.Errorf("I1: client %s has two concurrent calls to one store", letter(i))

@@ -168,6 +168,9 @@ func (cl *simClient) do(event func(now clock.Instant)) {
 	sim, lease, now := cl.sim, cl.lease, cl.local()
 	lease.Borrow(&sim.scratch)
 	event(now)
+	if lease.Quorum().Stalled() {
+		sim.violation = errStalled
+	}
 	for _, n := range lease.Notices() {
 		cl.handleNotice(n)
 	}

@@ -393,6 +393,9 @@ func (st *state) drive(sc *scope, i int, event func(q *core.Quorum, now clock.In
 	was, promoting := q.Phase(), q.Promoting()
 	_, wonBefore := q.RoundState()
 	event(q, c.now)
+	if q.Stalled() {
+		return errStalled
+	}
 	for _, call := range q.Calls() {
 		if c.calls[call.Store].req != nil {
 			return fmt.Errorf("I1: client %s has two concurrent calls to one store", letter(i))
