@@ -9,7 +9,7 @@ import (
 // maxDoublings keeps the shift in extendLimit from overflowing.
 const maxDoublings = 10
 
-// extendLimit returns the timeout of an Extend for a held lease. It starts at CallLimit and doubles
+// extendLimit returns the timeout of a renewal or demotion. It starts at CallLimit and doubles
 // with each failed round, so that stores that have become slow can still renew the lease. Validity
 // is counted from the start of the round (I7), so a longer timeout does not affect safety.
 //

@@ -100,7 +100,7 @@ func (l *Lease) NextMove() (to Position, due bool) {
 // betweenRounds reports whether no round or mode change is in progress. A move does not wait for
 // other calls, because a hung store can keep one in flight at all times.
 func (l *Lease) betweenRounds() bool {
-	changing := l.requests != nil && l.requests.modeStep != modeWaits && !l.undoing()
+	changing := l.requests != nil && l.requests.modeStep != modeWaits && !l.demoting()
 	return !l.inRound && !changing
 }
 
@@ -140,7 +140,7 @@ func (l *Lease) Move(now clock.Instant, m Move) {
 	l.bridgeRounds = 0
 	l.watchAt = Never
 	l.settle(now)
-	if l.cfg.RenewEvery > 0 || l.undoing() {
+	if l.cfg.RenewEvery > 0 || l.demoting() {
 		l.renewAt = min(l.renewAt, now)
 	}
 	if l.cfg.Watch && l.cfg.RenewEvery > 0 {

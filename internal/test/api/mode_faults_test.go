@@ -53,3 +53,57 @@ func TestPromotionOnSlowStoresKeepsALock(t *testing.T) {
 		})
 	}
 }
+
+func TestDemotionSurvivesABriefOutage(t *testing.T) {
+	faults := map[string]storetest.Fault{
+		"refused":        refuseConnection,
+		"hung":           storetest.Hang(),
+		"responses lost": storetest.DropReply(context.DeadlineExceeded),
+	}
+	for name, fault := range faults {
+		for renewal, options := range map[string][]quorum.Option{"renewed": nil, "NoRenew": {quorum.NoRenew()}} {
+			t.Run(name+", "+renewal, func(t *testing.T) {
+				inBubble(t, 3, func(t *testing.T, b *bed) {
+					lease := must(t, b.locker(), "k", options...)
+					b.inject(storetest.Always(fault), 0, 1, 2)
+					time.AfterFunc(50*time.Millisecond, func() { b.heal(0, 1, 2) })
+					if err := lease.Demote(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					must(t, b.locker(), "k", quorum.Shared(), quorum.Wait(0))
+				})
+			})
+		}
+	}
+}
+
+func TestDemotionOfANewLeaseSurvivesOneFailure(t *testing.T) {
+	for name, fail := range map[string]func(b *bed, store int){
+		"refused":   func(b *bed, store int) { b.inject(storetest.Always(refuseConnection), store) },
+		"hung":      func(b *bed, store int) { b.hang(store) },
+		"data lost": func(b *bed, store int) { b.memory[store].Restart(false) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				first := b.queryOrder("k")[0]
+				lease := must(t, b.locker(), "k")
+				fail(b, first)
+				if err := lease.Demote(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				b.checkSurvivesOutage(lease, first)
+			})
+		})
+	}
+}
+
+func TestDemotionSucceedsOnSlowStores(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		lease := b.take(b.locker(), "k")
+		b.inject(respondsAfter(1200*time.Millisecond), 0, 1, 2)
+		if err := lease.Demote(t.Context()); err != nil {
+			t.Error(err)
+		}
+		b.heal(0, 1, 2)
+	})
+}
