@@ -77,6 +77,7 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 		h = handover.Lease{
 			Key: l.Key(), Owner: l.owner().Hex(), Attempt: q.Attempt(), Token: q.Token(),
 			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()), LastWrite: l.lastWrite.Load(),
+			Settled: l.machine.RequestsSettled(now),
 		}
 		if h.Token > l.token {
 			h.Given = l.token
@@ -142,9 +143,10 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 		return nil, err
 	}
 	lease.recordWrite(h.LastWrite)
+	settled := h.Settled && b.fingerprint == Fingerprint(h.Set) // another set may group the stores differently
 	lease.d.Do(func(now clock.Instant) {
 		lease.mode, lease.token = Mode(h.Mode), h.Given
-		lease.machine.Resume(now, h.Attempt, h.Token)
+		lease.machine.Resume(now, h.Attempt, h.Token, settled)
 	})
 	if won, failure := lease.awaitDecision(ctx); !won {
 		return nil, failure

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 func TestExtendAwaitsTheRequestForASpareVote(t *testing.T) {
@@ -18,4 +19,41 @@ func TestExtendAwaitsTheRequestForASpareVote(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Attempts during the handover advance the counter of the spare store. The resumed lease may raise its votes
+// above that counter only if no request of the first process can still arrive.
+func TestResumedLeaseGetsItsSpareVoteUnlessARequestMayArrive(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault storetest.Fault
+		votes int
+	}{
+		"refused":         {refuseConnection, 3},
+		"unknown outcome": {storetest.Fail(storetest.ErrSpoiled), 2},
+		"in flight":       {storetest.Hang(), 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				b.allowHandovers()
+				spare, other := b.queryOrder("k")[0], b.locker()
+				b.inject(storetest.Always(c.fault), spare)
+				data, err := must(t, b.locker(), "k").Marshal()
+				if err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * time.Second)
+				b.heal(spare)
+				for range 5 {
+					_, _ = other.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
+					time.Sleep(10 * time.Millisecond)
+				}
+				if _, err := b.locker().Resume(t.Context(), data); err != nil {
+					t.Fatal(err)
+				}
+				if b.settle(); b.storesHolding("k") != c.votes {
+					t.Errorf("the lease has %d votes, want %d", b.storesHolding("k"), c.votes)
+				}
+			})
+		})
+	}
 }
