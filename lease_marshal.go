@@ -101,7 +101,8 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 // which case it can be retried until the TTL expires. It accepts the options of Acquire, except
 // that TTL and Shared come from the lease. The original lease's MinHold is dropped.
 //
-// Pass the data to only one process. If two resume it, both hold the lock.
+// Pass the data to only one process. If two resume it, both hold the lock. A resumed lease can
+// outdate the data at any time, so call Marshal again for another transfer.
 func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.op = "resume"

@@ -30,7 +30,6 @@ var documented = []struct {
 	file, quote string
 }{
 	{cells{"Shared", "Nested"}, "quorum.go", "Shared locks may nest"},
-	{cells{"Promote PromoteInDo", "Slow1200ms"}, "lease.go", "A promotion is a single attempt, so it needs stores that respond within CallLimit"},
 	{cells{"AllLast", "WaitIsTotal WaitSlow"}, "group.go", "ctx bounds the total wait and Wait the wait for each key"},
 	{cells{"AllLast", "OutageDuringWait"}, "group.go", "If a key cannot be acquired or a lease is lost in the meantime"},
 	{cells{"AllLast", "CrashedWaiter"}, "group.go", "While waiting for a contended key, AcquireAll holds only keys that sort before it"},
