@@ -33,6 +33,7 @@ holder's log lacks the records that show whether it overlapped with the next hol
 
 A quorum release by another user or machine is not logged. If one can explain the loss of
 a lease from quorum acquire, check assumes that it did, and says so on standard error.
+If the next token suggests that a store has lost data, the result is inconclusive instead.
 
 Exit codes:
   0    no violation

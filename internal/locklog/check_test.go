@@ -74,6 +74,10 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"has a handle, but was forced", withHandle + line(1000, got, 2, byB) + loss("forced by B"), "exclusion", 0, 0, 0, 2},
 		{"has a handle, but expired early", withHandle + line(1000, got+" that its last holder did not release", 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"has a handle, but was renewed", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver, "exclusion", 0, 0, 1, 2},
+		{"has a handle, but the counter was reset", withHandle + line(1000, got, 1, byB+`,"owner":"x"`) + takenOver, "exclusion", 0, 0, 0, 2},
+		{"has a handle, but a store has lost data", withHandle + line(1000, got, 1<<26, byB) + takenOver, "", 1, 0, 0, 2},
+		{"a reader has a handle, but expired early", strings.ReplaceAll(withHandle+line(500, got, 2, byB)+line(600, released, 2, "")+takenOver, "}", `,"mode":"shared"}`) +
+			line(1000, got+" that its last holder did not release", 3, byB), "sharing", 0, 0, 0, 3},
 		{"taken over without a handle", line(0, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"taken over after a handover", line(0, got, 1, byB) + line(1, "lock handed over", 1, "") + line(2, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"a reader overlaps a writer", line(0, got, 5, byA) + line(1000, got, 6, byB+`,"mode":"shared"`) + line(2000, released, 5, ""), "sharing", 0, 0, 0, 2},
