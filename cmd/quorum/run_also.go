@@ -63,6 +63,8 @@ func incompleteGroupError(loss error) error {
 // [exit.Lost] always means that the command has run.
 func (r *runFlags) notStartedCode(limit holdLimit, margin time.Duration) int {
 	switch {
+	case limit.max > 0 && limit.max <= margin: // no lease could be long enough
+		return exit.Usage
 	case len(r.also) == 0:
 		return exit.Lost
 	case limit.endsLease(margin):

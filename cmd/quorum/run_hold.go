@@ -122,9 +122,6 @@ func (r *runFlags) shouldReportMissedTick(ctx context.Context, s *session, key s
 }
 
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, holder *job.Holder, signals <-chan os.Signal) error {
-	if err := r.holdLimit().check(key, watcher.latest.Load().timing.Margin); err != nil {
-		return err
-	}
 	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
 		held, err := r.acquireFollowing(ctx, s, watcher, key)

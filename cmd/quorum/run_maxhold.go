@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 )
 
@@ -26,14 +25,6 @@ func (r *runFlags) holdLimit() holdLimit {
 		limit.name = "max_hold"
 	}
 	return limit
-}
-
-// check rejects a limit under which the command could never start.
-func (l holdLimit) check(key string, margin time.Duration) error {
-	if l.max > 0 && l.max <= margin {
-		return &exit.Error{Code: exit.Usage, Err: l.explainShortLease(key, l.max, margin)}
-	}
-	return nil
 }
 
 // endsLease reports whether the limit explains why no more than margin is left of the lease. It
