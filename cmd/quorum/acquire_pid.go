@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
@@ -16,6 +17,9 @@ const processCheckInterval = 200 * time.Millisecond
 func findScript(pid int32) (*job.Process, error) {
 	if pid <= 0 {
 		return nil, exit.Usagef("--pid %d: must be a process ID, such as $$ in a shell script", pid)
+	}
+	if int(pid) == os.Getppid() {
+		return nil, exit.Usagef("--pid %d is quorum acquire itself, so the lock would not be renewed; pass the ID of the shell that runs the later steps", pid)
 	}
 	script := job.Identify(int(pid))
 	if script.Exited() {

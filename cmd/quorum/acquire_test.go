@@ -214,6 +214,13 @@ func TestAcquireStopsWaitingWhenItsScriptExits(t *testing.T) {
 	}
 }
 
+// Shells replace themselves with the last command of sh -c and of a command substitution.
+func TestAcquireRejectsItsOwnProcessID(t *testing.T) {
+	t.Parallel()
+	cmd := testserver.Command(t, "sh", "-c", `exec "$0" acquire --pid $$ key`, binary)
+	start(t, cmd, environment(stores(t))).expect(exit.Usage).mentions("quorum acquire itself")
+}
+
 func TestMaxHoldReleasesEveryLease(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
