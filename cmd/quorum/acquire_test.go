@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -219,6 +220,17 @@ func TestAcquireRejectsItsOwnProcessID(t *testing.T) {
 	t.Parallel()
 	cmd := testserver.Command(t, "sh", "-c", `exec "$0" acquire --pid $$ key`, binary)
 	start(t, cmd, environment(stores(t))).expect(exit.Usage).mentions("quorum acquire itself")
+}
+
+// Without --mount-proc, /proc shows an unrelated process under the script's ID.
+func TestScriptInAPIDNamespace(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "--pid", "--fork", "true").Run(); err != nil {
+		t.Skipf("PID namespaces are unavailable: %v", err)
+	}
+	const script = `sleep 1000 & lock=$("$0" acquire --pid $! key); kill $!; wait $!; "$0" held "$lock"`
+	cmd := testserver.Command(t, "unshare", "--pid", "--fork", "sh", "-c", script, binary)
+	start(t, cmd, append(environment(stores(t)), "TMPDIR="+t.TempDir())).expect(exit.Lost).mentions("--pid")
 }
 
 func TestMaxHoldReleasesEveryLease(t *testing.T) {
