@@ -76,6 +76,35 @@ func TestHeldAndReleaseWaitOutAnOutage(t *testing.T) {
 	run(t, set, "status", "release-elsewhere").expect(0)
 }
 
+// leaveInDoubt deletes the vote for key from the second of three stores, and stalls the third.
+func leaveInDoubt(t *testing.T, nodes []*testserver.RedisNode, key string) {
+	t.Helper()
+	vote := "{quorum}:vote:" + key
+	for _, node := range nodes {
+		client := redisClient(t, node, "")
+		eventually(t, time.Minute, "the vote", func() bool { return client.Exists(t.Context(), vote).Val() == 1 })
+	}
+	if err := redisClient(t, nodes[1], "").Del(t.Context(), vote).Err(); err != nil {
+		t.Fatal(err)
+	}
+	nodes[2].Stall()
+}
+
+func TestDoubtAboutTheNextHolderDoesNotHideALoss(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3)
+	released := acquire(t, set, "--ttl", shortTTL.String(), "key")
+	run(t, set, "release", released).expect(0)
+	acquire(t, set, "--ttl=1m", "key")
+	if err := holderOf(t, set, "key").Kill(); err != nil { // it would repair the vote
+		t.Fatal(err)
+	}
+	leaveInDoubt(t, nodes, "key")
+	nodes[2].Stop()
+	run(t, set, "held", released).expect(exit.Lost)
+	run(t, set, "release", released).expect(exit.Lost)
+}
+
 func TestReasonForALossOutlivesTheRenewer(t *testing.T) {
 	t.Parallel()
 	set := stores(t)

@@ -67,16 +67,22 @@ func checkHandle(ctx context.Context, c *handleCommand) error {
 // checkHeld returns nil if a quorum of the stores has the votes of a lease. It does not renew them.
 func (s *session) checkHeld(ctx context.Context, lease marshaledLease) error {
 	isOwn := func(h quorum.Holder) bool { return h.Owner == lease.owner }
-	usage, err := s.Lookup(ctx, lease.key)
-	if err != nil || slices.ContainsFunc(usage.Holders, isOwn) {
-		return err
+	usage, lookupErr := s.Lookup(ctx, lease.key)
+	inDoubt := errors.Is(lookupErr, quorum.ErrNoQuorum) // possibly only about another owner
+	if (lookupErr != nil && !inDoubt) || slices.ContainsFunc(usage.Holders, isOwn) {
+		return lookupErr
 	}
 	status, err := s.Inspect(writeprobe.Skip(ctx), lease.key)
 	if err != nil {
 		return err
 	}
+	hasVotes := slices.ContainsFunc(holderVotes(status), isOwn)
+	quorumResponded := status.Spare >= 0 || status.LocksOnly
+	if inDoubt && (hasVotes || !quorumResponded) {
+		return lookupErr
+	}
 	incomplete := slices.ContainsFunc(status.Stores, func(store quorum.StoreStatus) bool { return store.Err != nil })
-	if incomplete && slices.ContainsFunc(holderVotes(status), isOwn) {
+	if incomplete && hasVotes {
 		return s.explainUnknownHolder(ctx, lease.key)
 	}
 	return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("this handle no longer holds %q: the lock was already released, or it was lost through "+
