@@ -75,18 +75,17 @@ func (c *handleCommand) reportWaiting() {
 	}
 }
 
-// forEachLease opens the stores and calls fn for every lease of the handle, even after a failure.
-func (c *handleCommand) forEachLease(ctx context.Context, fn func(*session, marshaledLease) error) error {
+func (c *handleCommand) openStores(ctx context.Context) (*session, error) {
 	if c.configErr != nil {
-		return c.configErr
+		return nil, c.configErr
 	}
-	s, err := openSession(ctx, &c.stores, c.stderr, quorum.MaxHold(0))
-	if err != nil {
-		return err
-	}
-	defer s.close(ctx)
+	return openSession(ctx, &c.stores, c.stderr, quorum.MaxHold(0))
+}
+
+// forEachLease calls fn for every lease of the handle, even after a failure.
+func (c *handleCommand) forEachLease(fn func(marshaledLease) error) (err error) {
 	for _, lease := range slices.Backward(c.handle.leases) { // a slot comes after the lock on the number of slots
-		err = worseError(err, fn(s, lease))
+		err = worseError(err, fn(lease))
 	}
 	return err
 }

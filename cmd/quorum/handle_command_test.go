@@ -105,6 +105,24 @@ func TestDoubtAboutTheNextHolderDoesNotHideALoss(t *testing.T) {
 	run(t, set, "release", released).expect(exit.Lost)
 }
 
+func TestHeldChecksEveryKeyAgainAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 3)
+	handle := acquire(t, set, "--ttl=1m", "--also=b", "a")
+	if err := holderOf(t, set, "a").Kill(); err != nil { // it would repair the vote
+		t.Fatal(err)
+	}
+	leaveInDoubt(t, nodes, "a")
+	held := beginAfter(t, set, "export TMPDIR="+t.TempDir(), "held", defaultLimit, handle)
+	eventually(t, time.Minute, "the command to wait", func() bool { return held.stderr.String() != "" })
+	for _, node := range nodes[:2] {
+		if err := redisClient(t, node, "").Del(t.Context(), "{quorum}:vote:b").Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	held.expect(exit.Lost).mentions(`no longer holds "b"`)
+}
+
 func TestReasonForALossOutlivesTheRenewer(t *testing.T) {
 	t.Parallel()
 	set := stores(t)

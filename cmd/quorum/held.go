@@ -59,9 +59,14 @@ func checkHandle(ctx context.Context, c *handleCommand) error {
 	if reason := readReason(c.handle); reason != nil || errors.Is(err, errRenewerDied) {
 		return cmp.Or(reason, stoppedError(c.handle.last().key, "the process that renews it has died"))
 	}
-	return c.forEachLease(ctx, func(s *session, lease marshaledLease) error {
-		return retryDuringOutage(ctx, deadline, func() error { return s.explainOtherStores(ctx, lease, s.checkHeld(ctx, lease)) })
-	})
+	s, err := c.openStores(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.close(ctx)
+	check := func(lease marshaledLease) error { return s.explainOtherStores(ctx, lease, s.checkHeld(ctx, lease)) }
+	// Each attempt checks every lease, because one can be lost during the wait for another.
+	return retryDuringOutage(ctx, deadline, func() error { return c.forEachLease(check) })
 }
 
 // checkHeld returns nil if a quorum of the stores has the votes of a lease. It does not renew them.

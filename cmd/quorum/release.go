@@ -59,7 +59,12 @@ func releaseHandle(ctx context.Context, c *handleCommand) error {
 // releaseInStores releases the leases without their renewer, which exits when its next renewal fails.
 // It waits for unavailable stores until the deadline.
 func releaseInStores(ctx context.Context, c *handleCommand, deadline time.Time) error {
-	return c.forEachLease(ctx, func(s *session, marshaled marshaledLease) error {
+	s, err := c.openStores(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.close(ctx)
+	return c.forEachLease(func(marshaled marshaledLease) error {
 		var lease *quorum.Lease
 		err := retryDuringOutage(ctx, deadline, func() (err error) {
 			lease, err = s.resumeCurrent(ctx, marshaled)
