@@ -20,8 +20,8 @@ import (
 const handleHelp = `If HANDLE is -, it is read from standard input, which other users cannot see. During an outage,
 the command waits for up to the lock's --ttl.
 
-The user and machine that ran quorum acquire need no configuration. Elsewhere, select the
-same stores as for quorum acquire, or the exit code is 78.`
+While the lock is being renewed, the user and machine that ran quorum acquire need no
+configuration. Otherwise, select the same stores as for quorum acquire, or the exit code is 78.`
 
 // outageNoticeDelay is how long quorum held and quorum release wait silently.
 const outageNoticeDelay = 2 * time.Second
@@ -110,7 +110,7 @@ func (s *session) explainOtherStores(ctx context.Context, lease marshaledLease, 
 		return failure
 	}
 	return &advisedError{
-		&exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("cannot tell whether %q is still held, because it was acquired on other stores", lease.key)},
+		&exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("cannot tell whether %q is still held or was already released, because it was acquired on other stores", lease.key)},
 		"select the same stores, store names and --max-ttl as for quorum acquire; quorum config shows the current ones",
 	}
 }
