@@ -38,7 +38,7 @@ func newRenew() *cobra.Command {
 			for _, warning := range r.stores.UnreadWarnings() {
 				message(cmd.ErrOrStderr(), "%s", warning)
 			}
-			n := &renewer{key: args[0], ttl: r.ttl}
+			n := &renewer{key: args[0], ttl: r.ttl, slots: r.slots}
 			if cmd.Flags().Changed("pid") {
 				if n.script, err = findScript(r.pid); err != nil {
 					return err
@@ -55,6 +55,7 @@ func newRenew() *cobra.Command {
 // renewer holds the leases of a handle.
 type renewer struct {
 	key     string
+	slots   int          // of --slots, or 0
 	script  *job.Process // the process of --pid, or nil
 	session *session
 	watcher *fileWatcher
@@ -141,7 +142,7 @@ func (n *renewer) adopt(ctx context.Context, held lock) error {
 		if !ok {
 			return fmt.Errorf("cannot create a handle for %q: the lease has an unknown format", lease.Key())
 		}
-		resumed, err := n.resume(ctx, data)
+		resumed, err := n.resume(ctx, marshaled)
 		if err != nil {
 			return err
 		}
@@ -151,9 +152,14 @@ func (n *renewer) adopt(ctx context.Context, held lock) error {
 }
 
 // resume retries during an outage, for as long as the lease can last.
-func (n *renewer) resume(ctx context.Context, data []byte) (lease *quorum.Lease, err error) {
+func (n *renewer) resume(ctx context.Context, marshaled marshaledLease) (lease *quorum.Lease, err error) {
+	var options []quorum.Option
+	if n.slots > 0 && marshaled.key == n.key+countSuffix {
+		// Other clients read the number of slots from the label, which Marshal does not keep.
+		options = append(options, quorum.Label(fmt.Sprintf(countLabel, n.slots)))
+	}
 	err = retryDuringOutage(ctx, time.Now().Add(n.ttl), func() error {
-		lease, err = n.session.Resume(ctx, data)
+		lease, err = n.session.Resume(ctx, marshaled.data, options...)
 		if errors.Is(err, quorum.ErrNotHeld) {
 			return &exit.Error{Code: exit.Lost, Err: err}
 		}

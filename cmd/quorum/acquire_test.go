@@ -155,6 +155,23 @@ func TestHandleCoversGroupsSlotsAndSharedLocks(t *testing.T) {
 	}
 }
 
+// The renewer adds the votes that the acquisition did not need. Other clients read the count from any vote.
+func TestEveryVoteOfASlotHandleHasTheCount(t *testing.T) {
+	t.Parallel()
+	_, set := newRedisSet(t, 3)
+	acquire(t, set, "--slots=2", "pool")
+	var votes string
+	eventually(t, time.Minute, "a vote in every store", func() bool {
+		votes = run(t, set, "status", "pool"+countSuffix).stdout.String()
+		return strings.Count(votes, "(shared)") == 3
+	})
+	if strings.Count(votes, "slots=2") != 3 {
+		t.Errorf("a vote lacks the number of slots:\n%s", votes)
+	}
+	acquire(t, set, "--slots=2", "pool")
+	run(t, set, "status", "pool").expect(exit.Held)
+}
+
 // A renewal raises the votes if a store's counter has overtaken the lease's token.
 func TestReleaseFromAnotherMachineAfterTheVotesWereRaised(t *testing.T) {
 	t.Parallel()

@@ -31,6 +31,9 @@ type slotHolder struct {
 	holderJSON
 }
 
+// countLabel is the format of the label of a count lock.
+const countLabel = "slots=%d"
+
 func slotLockKey(key string, number int) string { return key + "#" + strconv.Itoa(number) }
 
 // slots reads the semaphore that is named key.
@@ -67,7 +70,7 @@ func estimateSlots(count *quorum.Status) (used slots) {
 	owners := view.VotesByOwner(count)
 	slices.SortStableFunc(owners, func(a, b *view.OwnerVotes) int { return b.Since.Compare(a.Since) })
 	for _, owner := range owners {
-		if n, _ := fmt.Sscanf(owner.Label, "slots=%d", &used.Count); n == 1 {
+		if n, _ := fmt.Sscanf(owner.Label, countLabel, &used.Count); n == 1 {
 			used.Held++
 		}
 	}
