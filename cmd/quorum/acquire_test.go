@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -154,6 +155,23 @@ func TestHandleCoversGroupsSlotsAndSharedLocks(t *testing.T) {
 	}
 }
 
+// The renewer adds the votes that the acquisition did not need. Other clients read the count from any vote.
+func TestEveryVoteOfASlotHandleHasTheCount(t *testing.T) {
+	t.Parallel()
+	_, set := newRedisSet(t, 3)
+	acquire(t, set, "--slots=2", "pool")
+	var votes string
+	eventually(t, time.Minute, "a vote in every store", func() bool {
+		votes = run(t, set, "status", "pool"+countSuffix).stdout.String()
+		return strings.Count(votes, "(shared)") == 3
+	})
+	if strings.Count(votes, "slots=2") != 3 {
+		t.Errorf("a vote lacks the number of slots:\n%s", votes)
+	}
+	acquire(t, set, "--slots=2", "pool")
+	run(t, set, "status", "pool").expect(exit.Held)
+}
+
 // A renewal raises the votes if a store's counter has overtaken the lease's token.
 func TestReleaseFromAnotherMachineAfterTheVotesWereRaised(t *testing.T) {
 	t.Parallel()
@@ -212,6 +230,24 @@ func TestAcquireStopsWaitingWhenItsScriptExits(t *testing.T) {
 	for _, invalid := range []string{pid, "0", "-1", "", "$$", "4294967297"} {
 		run(t, set, "acquire", "--pid="+invalid, "other").expect(exit.Usage).mentions("--pid")
 	}
+}
+
+// Shells replace themselves with the last command of sh -c and of a command substitution.
+func TestAcquireRejectsItsOwnProcessID(t *testing.T) {
+	t.Parallel()
+	cmd := testserver.Command(t, "sh", "-c", `exec "$0" acquire --pid $$ key`, binary)
+	start(t, cmd, environment(stores(t))).expect(exit.Usage).mentions("quorum acquire itself")
+}
+
+// Without --mount-proc, /proc shows an unrelated process under the script's ID.
+func TestScriptInAPIDNamespace(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "--pid", "--fork", "true").Run(); err != nil {
+		t.Skipf("PID namespaces are unavailable: %v", err)
+	}
+	const script = `sleep 1000 & lock=$("$0" acquire --pid $! key); kill $!; wait $!; "$0" held "$lock"`
+	cmd := testserver.Command(t, "unshare", "--pid", "--fork", "sh", "-c", script, binary)
+	start(t, cmd, append(environment(stores(t)), "TMPDIR="+t.TempDir())).expect(exit.Lost).mentions("--pid")
 }
 
 func TestMaxHoldReleasesEveryLease(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 const handleHelp = `If HANDLE is -, it is read from standard input, which other users cannot see. During an outage,
 the command waits for up to the lock's --ttl.
 
-The user and machine that ran quorum acquire need no configuration. Elsewhere, select the
-same stores as for quorum acquire, or the exit code is 78.`
+While the lock is being renewed, the user and machine that ran quorum acquire need no
+configuration. Otherwise, select the same stores as for quorum acquire, or the exit code is 78.`
 
 // outageNoticeDelay is how long quorum held and quorum release wait silently.
 const outageNoticeDelay = 2 * time.Second
@@ -75,18 +75,17 @@ func (c *handleCommand) reportWaiting() {
 	}
 }
 
-// forEachLease opens the stores and calls fn for every lease of the handle, even after a failure.
-func (c *handleCommand) forEachLease(ctx context.Context, fn func(*session, marshaledLease) error) error {
+func (c *handleCommand) openStores(ctx context.Context) (*session, error) {
 	if c.configErr != nil {
-		return c.configErr
+		return nil, c.configErr
 	}
-	s, err := openSession(ctx, &c.stores, c.stderr, quorum.MaxHold(0))
-	if err != nil {
-		return err
-	}
-	defer s.close(ctx)
+	return openSession(ctx, &c.stores, c.stderr, quorum.MaxHold(0))
+}
+
+// forEachLease calls fn for every lease of the handle, even after a failure.
+func (c *handleCommand) forEachLease(fn func(marshaledLease) error) (err error) {
 	for _, lease := range slices.Backward(c.handle.leases) { // a slot comes after the lock on the number of slots
-		err = worseError(err, fn(s, lease))
+		err = worseError(err, fn(lease))
 	}
 	return err
 }
@@ -111,7 +110,7 @@ func (s *session) explainOtherStores(ctx context.Context, lease marshaledLease, 
 		return failure
 	}
 	return &advisedError{
-		&exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("cannot tell whether %q is still held, because it was acquired on other stores", lease.key)},
+		&exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("cannot tell whether %q is still held or was already released, because it was acquired on other stores", lease.key)},
 		"select the same stores, store names and --max-ttl as for quorum acquire; quorum config shows the current ones",
 	}
 }
