@@ -97,7 +97,7 @@ func (c *call) event(kind EventKind, err error) Event {
 // announce reports a provisional lease as acquired, and enables its other events. A lease that has
 // just been lost stays hidden. The caller holds the driver's lock.
 func (c *call) announce(now clock.Instant, l *Lease) {
-	if l.machine.Stage() != core.StageHeld {
+	if !l.hidden || l.machine.Stage() != core.StageHeld {
 		return
 	}
 	l.hidden, l.started = false, now

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/election"
@@ -14,8 +15,8 @@ import (
 // OnNewLeader makes [Locker.Elect] call fn with the leader's label within about a second of each
 // change, including when this candidate is elected. The label ends with the host, process ID and
 // start time; [Locker.WatchLeader] omits them. Calls to fn never overlap each other or a term of
-// this candidate, so a slow fn delays the term, and counts toward [Heartbeat] and [MaxHold].
-// Other operations ignore the option.
+// this candidate, so a slow fn delays the term. If the delay exceeds [Heartbeat] or [MaxHold], the
+// candidate loses the lock and campaigns again. Other operations ignore the option.
 func OnNewLeader(fn func(label string)) Option {
 	return Option{"OnNewLeader", true, func(s *settings) { s.onLeader = fn }}
 }
@@ -115,16 +116,26 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 	return e.won, err
 }
 
-// accept ends the campaign that has won lease.
-func (e *candidacy) accept(ctx context.Context, lease *Lease) {
-	e.call.refresh(ctx, lease)
-	e.call.deliver(lease)
+// accept applies Heartbeat and MaxHold to OnNewLeader, and lets observers see a loss that they cause.
+// The lease stays provisional, so that the callback does not shorten the term.
+func (e *candidacy) accept(_ context.Context, lease *Lease) {
+	s := e.call.settings
+	if limited := s.heartbeat > 0 || s.maxHold > 0; s.onLeader == nil || !limited {
+		return
+	}
+	lease.d.Do(func(now clock.Instant) {
+		lease.machine.StartMaxHold(now)
+		e.call.announce(now, lease)
+	})
+	lease.Heartbeat()
 }
 
 // lead runs one term, and reports whether its lock was lost.
 func (e *candidacy) lead(ctx context.Context, lease *Lease, fn func(context.Context, *Lease) error) (lost bool, err error) {
 	e.won = nil
-	lease.Heartbeat() // OnNewLeader may have used up part of the interval
+	lease.expectHeartbeat(0) // nobody sends one during the refresh
+	e.call.refresh(ctx, lease)
+	e.call.deliver(lease)
 	err = runHolding(ctx, lease, func(ctx context.Context) error { return fn(ctx, lease) })
 	return errors.Is(lease.owned().Err(), ErrLost), err // fn's error may refer to another lock
 }

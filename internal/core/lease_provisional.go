@@ -33,9 +33,7 @@ func (l *Lease) EndProvisional(now clock.Instant) {
 	l.provisional = false
 	if l.stage == StageHeld {
 		l.minHoldAt = l.roundAt.Add(l.cfg.MinHold)
-		if l.cfg.MaxHold > 0 {
-			l.maxHoldAt = now.Add(l.cfg.MaxHold)
-		}
+		l.StartMaxHold(now)
 		if l.cfg.RenewEvery == 0 {
 			l.renewAt = Never
 		}

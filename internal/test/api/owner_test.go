@@ -165,3 +165,34 @@ func TestOnceReportsCloseAtEachStep(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowOnNewLeaderDoesNotShortenATermWithoutRenewal(t *testing.T) {
+	const ttl = 3 * time.Second
+	for _, c := range []struct{ callback, maxHold time.Duration }{{2 * time.Second, 0}, {2 * ttl, 0}, {2 * ttl, time.Hour}} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			var left time.Duration
+			err := b.locker().Elect(ctx, "k", func(_ context.Context, lease *quorum.Lease) error {
+				left = lease.Remaining()
+				return nil
+			}, quorum.NoRenew(), quorum.TTL(ttl), quorum.MaxHold(c.maxHold), quorum.OnNewLeader(func(string) { time.Sleep(c.callback) }))
+			if err != nil || left < ttl*9/10 {
+				t.Errorf("%v: Elect = %v, and the term began with %v left", c, err, left)
+			}
+		})
+	}
+}
+
+func TestMinHoldDoesNotApplyAfterAPanicInOnNewLeader(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		defer func() {
+			_ = recover()
+			if b.settle(); b.storesHolding("k") != 0 {
+				t.Error("the lock is still held, although no term has begun")
+			}
+		}()
+		_ = b.locker().Elect(t.Context(), "k", func(context.Context, *quorum.Lease) error { return nil },
+			quorum.MinHold(10*time.Second), quorum.OnNewLeader(func(string) { panic("callback") }))
+	})
+}
