@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,8 +102,8 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 // which case it can be retried until the TTL expires. It accepts the options of Acquire, except
 // that TTL and Shared come from the lease. The original lease's MinHold is dropped.
 //
-// Pass the data to only one process. If two resume it, both hold the lock. A resumed lease can
-// outdate the data at any time, so call Marshal again for another transfer.
+// Pass the data to only one process. If two resume it, both hold the lock. The data can become
+// outdated while a resumed lease is in use, so call Marshal again for another transfer.
 func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.op = "resume"
@@ -146,7 +147,7 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 	lease.recordWrite(h.LastWrite)
 	settled := h.Settled && b.fingerprint == Fingerprint(h.Set) // another set may group the stores differently
 	lease.d.Do(func(now clock.Instant) {
-		lease.mode, lease.token = Mode(h.Mode), h.Given
+		lease.mode, lease.token = Mode(h.Mode), cmp.Or(h.Given, h.Token)
 		lease.machine.Resume(now, h.Attempt, h.Token, settled)
 	})
 	if won, failure := lease.awaitDecision(ctx); !won {

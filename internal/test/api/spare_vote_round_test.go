@@ -57,3 +57,32 @@ func TestResumedLeaseGetsItsSpareVoteUnlessARequestMayArrive(t *testing.T) {
 		})
 	}
 }
+
+// The process that resumes the lease first raises its votes, and then stops without saving new data.
+func TestDataCanBeResumedAgainAfterTheVotesWereRaised(t *testing.T) {
+	for _, slow := range []int{0, 1, 2} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			b.allowHandovers()
+			first, other := must(t, b.locker(), "k"), b.locker()
+			data, err := first.Marshal()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range 5 {
+				_, _ = other.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
+				time.Sleep(10 * time.Millisecond)
+			}
+			if _, err := b.locker().Resume(t.Context(), data, quorum.NoRenew()); err != nil {
+				t.Fatal(err)
+			}
+			b.settle()
+			b.inject(respondsAfter(20*time.Millisecond), slow)
+			lease, err := b.locker().Resume(t.Context(), data)
+			if err != nil || lease.Token() != first.Token() {
+				t.Fatalf("Resume = token %d, %v, want token %d", lease.Token(), err, first.Token())
+			}
+			b.settle()
+			b.checkSurvivesOutage(lease, (slow+1)%3)
+		})
+	}
+}
