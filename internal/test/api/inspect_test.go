@@ -549,6 +549,33 @@ func TestLookupInDoubtDoesNotReportAFreeKey(t *testing.T) {
 	}
 }
 
+// Every read finds the single vote of another owner, as under steady traffic.
+func TestLookupIgnoresOwnersThatComeAndGo(t *testing.T) {
+	for name, fault := range map[string]storetest.Fault{"failed store": refuseConnection, "hung store": storetest.Hang()} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				b.inject(storetest.Always(fault), 2)
+				l := b.locker()
+				time.AfterFunc(time.Millisecond, func() {
+					start := time.Now()
+					if _, err := l.Lookup(t.Context(), "k"); err != nil {
+						t.Error(err)
+					}
+					within(t, "Lookup", time.Since(start), 0, 1100*time.Millisecond)
+				})
+				for owner := range byte(100) {
+					r := b.request("k")
+					r.TTL, r.Owner.ID[0] = 39*time.Millisecond, owner+1
+					if _, err := b.memory[0].Acquire(t.Context(), r); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(40 * time.Millisecond)
+				}
+			})
+		})
+	}
+}
+
 func TestLookupFindsANewLeaseAfterOneOfItsStoresFails(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		must(t, b.locker(), "k")
