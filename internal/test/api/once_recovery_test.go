@@ -318,3 +318,17 @@ func TestOnceRecordsASuccessAfterTheLongestRecovery(t *testing.T) {
 		}
 	})
 }
+
+func TestOnceWorksAfterTheQuarantineOfANewSetThatLacksAStore(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		for _, m := range b.memory {
+			m.Restart(false) // like a server that was never used
+		}
+		b.disconnect(2)
+		start := time.Now()
+		if err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { return nil }); err != nil {
+			t.Error(err)
+		}
+		within(t, "the first run", time.Since(start), time.Minute, time.Minute+10*time.Second)
+	})
+}
