@@ -1,14 +1,21 @@
 // Package watermillmw adapts [mw.Message] to run the handlers of a Watermill router under a lock.
 //
-//	poison, err := middleware.PoisonQueueWithFilter(publisher, "poison", func(err error) bool {
-//		return !errors.Is(err, quorum.ErrLost) && !errors.Is(err, context.Canceled)
-//	})
+//	poison := func(next message.HandlerFunc) message.HandlerFunc {
+//		return func(msg *message.Message) ([]*message.Message, error) {
+//			ctx := msg.Context() // later middleware, such as Timeout, replaces it
+//			queue, err := middleware.PoisonQueueWithFilter(publisher, "poison", func(error) bool { return ctx.Err() == nil })
+//			if err != nil {
+//				return nil, err
+//			}
+//			return queue(next)(msg)
+//		}
+//	}
 //	router.AddMiddleware(watermillmw.Lock(locks, key, mw.Wait), poison, retry.Middleware)
 //
 // Add Lock first. PoisonQueue and Retry treat every error as a handler failure, and must not see
 // messages that were never handled. The filter keeps a lost lock or a shutdown from poisoning a
-// healthy message. Retry reports such a cancellation whatever the handler returns; without Retry,
-// the handler must wrap its context's error.
+// healthy message. It tests the context, because an error does not reliably show whether the
+// handler was interrupted.
 //
 // A Deduplicator belongs after Lock, or it discards every message that Lock has nacked. Even there,
 // it discards the redelivery of a message whose handler was interrupted, because it records a
