@@ -20,7 +20,7 @@ import (
 //   - renewals: counts of successful and failed renewals
 //   - losses: lost locks, by reason
 //   - store_errors: calls without a definite response, by store
-//   - spare_stores: how many more stores may fail; each read queries the stores
+//   - spare_stores: how many more stores may fail, or null after Close; each read queries the stores
 //
 // Call Publish before acquiring the first lock. Package expvar panics if a name is published twice.
 func Publish(name string, locks *quorum.Locker) {
@@ -37,7 +37,7 @@ func Publish(name string, locks *quorum.Locker) {
 	v.Set("store_errors", v.storeErrors)
 	v.Set("spare_stores", expvar.Func(func() any {
 		status, err := locks.Inspect(context.Background(), "health") // any key
-		if err != nil {
+		if err != nil || isClosed(locks) {
 			return nil
 		}
 		return status.Spare
@@ -74,4 +74,12 @@ func (v metrics) observe(e quorum.Event) {
 			v.losses.Add(lost.Reason.String(), 1)
 		}
 	}
+}
+
+// isClosed reports whether locks is closed. Inspect would report its stores as unavailable, whereas
+// a watch of an invalid key returns without contacting them.
+func isClosed(locks *quorum.Locker) bool {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return errors.Is(locks.WatchLeader(ctx, "", func(string) {}), quorum.ErrClosed)
 }

@@ -55,7 +55,7 @@ func testLockerMetrics(t *testing.T) {
 	if err := json.Unmarshal([]byte(expvar.Get("locks").String()), &got); err != nil {
 		t.Fatal(err)
 	}
-	if got["held"] != 0.0 || !reflect.DeepEqual(got["losses"], map[string]any{"closed": 2.0}) {
+	if got["held"] != 0.0 || got["spare_stores"] != nil || !reflect.DeepEqual(got["losses"], map[string]any{"closed": 2.0}) {
 		t.Errorf("unexpected metrics after Close: %v", got)
 	}
 }

@@ -136,10 +136,10 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.spare
 }
 
-// Collect implements [prometheus.Collector].
+// Collect implements [prometheus.Collector]. It omits the stores' health once the Locker is closed.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	health, err := c.locks.Inspect(context.Background(), "health") // any key; the Locker applies a timeout
-	if err == nil {
+	if err == nil && !isClosed(c.locks) {
 		for _, s := range health.Stores {
 			up := 0.0
 			if (s.Err == nil || lacksInspector(s.Err)) && s.State.QuarantineLeft == 0 { // as in Spare
@@ -160,4 +160,12 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 func lacksInspector(err error) bool {
 	return errors.Is(err, quorum.ErrUnsupported) && quorum.OutcomeOf(err) != quorum.OutcomeUndelivered &&
 		!errors.Is(err, quorum.ErrNotWritable)
+}
+
+// isClosed reports whether locks is closed. Inspect would report its stores as unavailable, whereas
+// a watch of an invalid key returns without contacting them.
+func isClosed(locks *quorum.Locker) bool {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return errors.Is(locks.WatchLeader(ctx, "", func(string) {}), quorum.ErrClosed)
 }

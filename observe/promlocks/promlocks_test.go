@@ -92,3 +92,21 @@ func TestStoreThatIsRejectedAsUnsafeIsDown(t *testing.T) {
 		t.Errorf("quorum_store_up = %v, want 0", up)
 	}
 }
+
+func TestClosedLockerReportsNoStoreHealth(t *testing.T) {
+	locks := storetest.NewLocker(t, memstore.New("a"))
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(promlocks.New(locks))
+	if err := locks.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, family := range families {
+		if name := family.GetName(); name == "quorum_store_up" || name == "quorum_stores_spare" {
+			t.Errorf("a closed Locker reports %s", name)
+		}
+	}
+}
