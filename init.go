@@ -14,8 +14,9 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/recovery"
 )
 
-// Init prepares a set of stores and returns nil once locks can be acquired. Call it before the
-// first lock on new servers. A program may call it at every start, concurrently with others.
+// Init prepares a set of stores and returns nil once locks can be acquired. Call it once, before the
+// first lock on new servers; concurrent calls are safe. Call it at every start only if locks merely
+// avoid duplicate work, because it can admit a second holder after all servers lose their data.
 //
 // A store that was never used looks like one that lost its data, so it is in quarantine and
 // does not vote for MaxTTL. If every store responds and none shows that the set was used
@@ -123,8 +124,7 @@ func (b *backend) surveyVotes(s *recovery.Survey) []Vote {
 // [Change] to migrate from that set.
 //
 // Use it only when no lock is held in these stores. If one of them has lost a lock that is still
-// held, ForceInit admits a second holder. It is separate from Init so that a script that calls
-// Init at every start cannot do this by accident.
+// held, ForceInit admits a second holder.
 func (l *Locker) ForceInit(ctx context.Context, stores ...string) error {
 	return l.onCurrentSet(ctx, func(b *backend) error { return b.forceInit(ctx, stores) })
 }

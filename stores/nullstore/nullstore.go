@@ -3,7 +3,8 @@
 //
 //	locks, err := nullstore.NoLock()
 //
-// A null store must be the only store of its Locker.
+// A null store must be the only store of its Locker. It has no lock values and cannot be inspected,
+// so Once, Slots, Leader and partitions fail. Use memstore for those.
 package nullstore
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Store grants every request. Its fencing tokens still increase, even across processes unless the
+// Store grants every lock. Its fencing tokens still increase, even across processes unless the
 // clock is set back, so resources that check tokens accept the writes. It keeps only the last
 // token and performs no I/O. [quorum.Combine] rejects it alongside any other store, and
 // [quorum.Cluster] always rejects it.
@@ -27,7 +28,7 @@ type Store struct {
 
 var _ quorum.Store = (*Store)(nil)
 
-// New returns a store that grants everything.
+// New returns a store that grants every lock.
 func New(name string) *Store { return &Store{name: name} }
 
 // NoLock returns a Locker that provides no mutual exclusion.
