@@ -80,7 +80,7 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 }
 
 // errUnusableStores is the [ErrNoQuorum] of an Init that waiting would not help.
-var errUnusableStores error = &specificError{"stores are unusable as configured", ErrNoQuorum}
+var errUnusableStores = &specificError{"stores are unusable as configured", ErrNoQuorum}
 
 // needsOperator reports whether stores that are unusable as configured prevent a quorum, or the
 // initialization of a new set. In a set that was in use, the others may still recover without them.
