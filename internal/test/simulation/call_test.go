@@ -158,8 +158,10 @@ type operation struct {
 	ctx    context.Context
 	begin  time.Duration
 	ttl    time.Duration // the TTL that it requested, if any
+
+	outlasted bool // its function has returned too late for Close to wait for what follows
 }
 
 func (k *call) begin(name string) *operation {
-	return &operation{name, k, k.client, k.ctx, k.client.sim.now(), k.ttl}
+	return &operation{name: name, call: k, client: k.client, ctx: k.ctx, begin: k.client.sim.now(), ttl: k.ttl}
 }

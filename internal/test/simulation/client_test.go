@@ -28,6 +28,7 @@ type client struct {
 	busy    chan struct{} // held while the program is used; virtual time stops at a mutex
 	restart chan struct{} // asks the supervisor to replace the client
 	closing atomic.Bool
+	hurried atomic.Bool // the context of its Close was canceled
 }
 
 // supervise runs one client after another until ctx is done. Each ends by Close or by a crash.
@@ -163,7 +164,7 @@ func (c *client) stop(r *random, crash bool) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if s.on.sometimes(r, useCancel, 3) {
-		defer time.AfterFunc(r.upTo(time.Second), cancel).Stop()
+		defer time.AfterFunc(r.upTo(time.Second), func() { c.hurried.Store(true); cancel() }).Stop()
 	}
 	if r.oneIn(4) {
 		c.cancel()

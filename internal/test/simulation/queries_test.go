@@ -67,7 +67,7 @@ func (k *call) lookup() {
 		key == leaderKey && len(holders) > 0 && !strings.HasPrefix(usage.Holders[0].Label, holders[0].client.name+" "):
 		var e *excuse
 		for _, h := range holders {
-			e = cmp.Or(e, s.explainOverlookedYoungLease(op, h), op.explainMissingVotes(h))
+			e = cmp.Or(e, op.explainOverlooked(h))
 		}
 		// The added stores lack the vote until the lease has moved.
 		s.require("wrong/Lookup", cmp.Or(e, excuseOmittedHolder.when(s.timeline.changing(op.window()))),

@@ -41,7 +41,7 @@ type response struct {
 	outcome  quorum.Outcome
 }
 
-// responses records the responses of a strict run.
+// responses records the responses that clients have received.
 type responses struct{ recording[response] }
 
 // to returns the responses to the requests that p sent for key in s.
@@ -49,4 +49,13 @@ func (r *responses) to(p *process, key string, s span) []response {
 	return r.filter(func(one response) bool {
 		return one.process == p && one.key == key && s.overlaps(span{one.sent, one.sent})
 	})
+}
+
+// contended reports whether a request of k in s met another vote.
+func (r *responses) contended(k *call, s span) bool {
+	pool := k.client.sim.pool
+	return len(r.filter(func(one response) bool {
+		ofCall := one.process == k.client.process && pool(one.key) == pool(k.key) && s.overlaps(span{one.sent, one.at})
+		return ofCall && one.outcome == quorum.OutcomeContended
+	})) > 0
 }

@@ -109,18 +109,6 @@ func (t *timeline) faultsIn(p *process, s span, effects effect) (found []fault) 
 	return found
 }
 
-// raises returns the raises of all processes that left a store's values incomplete in s.
-func (t *timeline) raises(s span) (found []fault) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, f := range t.faults {
-		if f.effect == raised && f.overlaps(s) {
-			found = append(found, *f)
-		}
-	}
-	return found
-}
-
 // affected returns the stores of the faults that faultsIn returns.
 func (t *timeline) affected(p *process, s span, effects effect) (stores storeMask) {
 	for _, f := range t.faultsIn(p, s, effects) {
@@ -202,11 +190,6 @@ func (t *timeline) lowestMaxTTL(s span) time.Duration {
 // blocksQuorum reports whether a set that was in use in s has no quorum without the failed stores.
 func (t *timeline) blocksQuorum(failed storeMask, s span) bool {
 	return t.anySet(s, func(set storeSet) bool { return !set.hasQuorumWithout(failed) })
-}
-
-// lackedQuorum reports whether the stores that were available to p throughout s are not a quorum.
-func (t *timeline) lackedQuorum(p *process, s span) bool {
-	return t.blocksQuorum(t.affected(p, s, unavailable), s)
 }
 
 // disturbed reports whether any fault affected a store that was in use in s.

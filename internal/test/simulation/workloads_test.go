@@ -199,7 +199,7 @@ func (k *call) once() {
 	k.beginWaiting()
 	err := k.client.locker.Once(k.ctx, k.key, tick, func(ctx context.Context, lease *quorum.Lease) error {
 		s.checkTickIsDue(k.client, tick, lease)
-		k.runFunction(ctx, op, lease)
+		h := k.runFunction(ctx, op, lease)
 		if overrun {
 			sleep(lease.Context(), maxHold)
 			// The votes remain until they expire, because the job has not returned. MaxHold limits only the lease.
@@ -214,7 +214,7 @@ func (k *call) once() {
 		if r.oneIn(6) || k.failing {
 			return errJob
 		}
-		succeeded = true
+		succeeded, op.outlasted = true, h.mayEndWithin(callLimit)
 		s.tracef("%v completes tick %s", k.client, tick)
 		s.history.locked(func() {
 			t := s.history.tick(tick)
