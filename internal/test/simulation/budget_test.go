@@ -11,6 +11,11 @@ func (s *simulation) beyondBudget(p *process, window span) *excuse {
 	return s.outageOf(s.timeline.affected(p, window, unavailable|behind), window)
 }
 
+// beyondBudgetAtAnyStage is beyondBudget for an operation that a store must serve even if it has missed a stage.
+func (s *simulation) beyondBudgetAtAnyStage(p *process, window span) *excuse {
+	return s.outageOf(s.timeline.affected(p, window, unavailable), window)
+}
+
 // beyondSharedBudget is beyondBudget for an outcome that depends on the votes of other calls. The
 // faults and crashes of all processes count, until the votes that they can leave behind have expired.
 func (s *simulation) beyondSharedBudget(window span) *excuse {
