@@ -52,7 +52,7 @@ func (s *simulation) explainMissingSpare(h *holding, window span, decided time.D
 			return excuseYoungLease
 		case met < h.since+h.ttl/3+backfillLimit && fails(occupied|inner):
 			return excuseYoungNestedLease
-		case h.mayGrantLate(met) && (h.resumed || s.on[netDuplicate] || s.innerRequestWasPending(h)) &&
+		case h.mayGrantLate(met) && (h.inheritsDoubt || s.on[netDuplicate] || s.innerRequestWasPending(h)) &&
 			fails(occupied|s.rejections.storesAhead(h, span{h.since, met})):
 			return excuseCounterAhead
 		}

@@ -42,7 +42,7 @@ func (k *call) queryLeader() {
 	leaders := s.holdersDuring(leaderKey, func() { name, err = k.client.locker.Leader(k.ctx, leaderKey) })
 	switch {
 	case err != nil && !errors.Is(err, quorum.ErrNotHeld):
-		op.judgeLeaderError(err, leaders)
+		op.judgeQueryError(err, leaderKey, leaders)
 	case len(leaders) > 0 && name != leaders[0].client.name:
 		s.judgeOverlookedHolder(op, leaders[0], name)
 	}
@@ -59,15 +59,18 @@ func (k *call) lookup() {
 	var usage quorum.Usage
 	var err error
 	holders := s.holdersDuring(key, func() { usage, err = k.client.locker.Lookup(k.ctx, key) })
-	switch op.judge(err); {
+	switch {
+	case err != nil && s.timeline.disturbed(op.window()): // only a store without a response leaves Lookup in doubt
+		op.judgeQueryError(err, key, holders)
 	case err != nil:
+		op.judge(err)
 	case key == leaderKey && len(usage.Holders) > 1:
 		s.fail("wrong/Lookup/two leaders", "%v got %+v", k.client, usage)
 	case len(usage.Holders) < len(holders),
 		key == leaderKey && len(holders) > 0 && !strings.HasPrefix(usage.Holders[0].Label, holders[0].client.name+" "):
 		var e *excuse
 		for _, h := range holders {
-			e = cmp.Or(e, op.explainOverlooked(h))
+			e = cmp.Or(e, op.explainOverlooked(h).when(len(usage.Holders) > 0)) // it may omit a reader, but not call the key free
 		}
 		// The added stores lack the vote until the lease has moved.
 		s.require("wrong/Lookup", cmp.Or(e, excuseOmittedHolder.when(s.timeline.changing(op.window()))),
