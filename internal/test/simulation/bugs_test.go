@@ -15,7 +15,7 @@ var bugs = []bug{
 			"if BUG { if change := l.stopFollowing(); change != nil { change.Finish(ctx) } }; leases := l.leases.Close()"}},
 		symptom: ".",
 		needs:   []feature{changeSets, workOnce, useClose},
-		missed:  "it needs a job that ends during Close just as the stage changes, and Close excuses a tick that is not recorded",
+		missed:  "no seed has a job that ends during Close, with time left on its lease, just as the stage changes",
 	},
 	{
 		name: "once-reads-its-history-without-fencing",
@@ -103,6 +103,19 @@ var bugs = []bug{
 		strict:  true,
 		needs:   []feature{usePollers},
 		seeds:   []uint64{102, 168, 300, 360, 402},
+	},
+	{
+		name:    "lease-does-not-outlast-a-short-outage",
+		edits:   []edit{{"internal/core/lease_hold.go", "l.failedRounds++", "l.failedRounds++; if BUG { every, l.renewAt = 0, Never }"}},
+		symptom: "^lost/short outage",
+		strict:  true,
+	},
+	{
+		name:    "votes-of-a-crashed-client-do-not-expire",
+		edits:   []edit{{"internal/model/key_state.go", "k.capExpiries(now.Add(maxTTL),", "if BUG { for i := range k.Votes { k.Votes[i].Until = now.Add(maxTTL) } }; k.capExpiries(now.Add(maxTTL),"}},
+		symptom: "^stall/(acquire|do|once|elect)$",
+		needs:   []feature{useCrash},
+		seeds:   []uint64{20, 55, 110, 169, 191},
 	},
 	{
 		name:    "fail-on-outage-waits-for-the-stage",

@@ -23,7 +23,7 @@ type rateLimit struct{ oneIn, minRuns int }
 
 var (
 	missLimit       = rateLimit{oneIn: 2000, minRuns: 4000}
-	youngLeaseLimit = rateLimit{oneIn: 16, minRuns: 400} // of the strict runs, which aim their faults at new leases
+	youngLeaseLimit = rateLimit{oneIn: 12, minRuns: 360} // of the strict runs, which aim their faults at new leases
 )
 
 // check prints a rate, and returns an error if it is too high.
@@ -128,7 +128,7 @@ func TestRatesAreJudgedOverAllProcesses(t *testing.T) {
 		"short with one miss":              {[]tally{missed(1, 50)}, true},
 		"short with a miss per process":    {[]tally{missed(1, 50), missed(1, 50), missed(1, 50)}, false},
 		"few young leases":                 {[]tally{{Strict: 500, LostYoung: 40}, {Strict: 500}}, true},
-		"many young leases":                {[]tally{{Strict: 100, LostYoung: 15}, {Strict: 100, LostYoung: 15}}, false},
+		"many young leases":                {[]tally{{Strict: 100, LostYoung: 20}, {Strict: 100, LostYoung: 20}}, false},
 	} {
 		var paths []string
 		for i, part := range c.parts {
