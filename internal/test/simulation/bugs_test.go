@@ -15,7 +15,7 @@ var bugs = []bug{
 			"if BUG { if change := l.stopFollowing(); change != nil { change.Finish(ctx) } }; leases := l.leases.Close()"}},
 		symptom: ".",
 		needs:   []feature{changeSets, workOnce, useClose},
-		missed:  "no seed has a job that ends during Close, with time left on its lease, just as the stage changes",
+		missed:  "it needs a job that ends during Close, with time left on its lease, just as the stage changes",
 	},
 	{
 		name: "once-reads-its-history-without-fencing",
