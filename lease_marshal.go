@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,8 +101,8 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 // which case it can be retried until the TTL expires. It accepts the options of Acquire, except
 // that TTL and Shared come from the lease. The original lease's MinHold is dropped.
 //
-// Pass the data to only one process. If two resume it, both hold the lock. The data can become
-// outdated while a resumed lease is in use, so call Marshal again for another transfer.
+// Pass the data to only one process. If two resume it, both hold the lock. A resumed lease can
+// outdate the data at any time, so call Marshal again for another transfer.
 func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.op = "resume"
@@ -145,9 +144,11 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 		return nil, err
 	}
 	lease.recordWrite(h.LastWrite)
-	settled := h.Settled && b.fingerprint == Fingerprint(h.Set) // another set may group the stores differently
+	sameSet := b.fingerprint == Fingerprint(h.Set) // another set may group the stores differently
+	// An early raise of the votes outdates the data, which a caller without renewals may resume for each extension.
+	settled := h.Settled && sameSet && !s.noRenew
 	lease.d.Do(func(now clock.Instant) {
-		lease.mode, lease.token = Mode(h.Mode), cmp.Or(h.Given, h.Token)
+		lease.mode, lease.token = Mode(h.Mode), h.Given
 		lease.machine.Resume(now, h.Attempt, h.Token, settled)
 	})
 	if won, failure := lease.awaitDecision(ctx); !won {

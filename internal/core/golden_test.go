@@ -173,7 +173,7 @@ func (sr *runner) command(words []string) error {
 		if err != nil {
 			return err
 		}
-		l.Resume(sr.now, uint32(attempt), token, rest[len(rest)-1] == "settled")
+		l.Resume(sr.now, uint32(attempt), token, false)
 	case "unhealthy":
 		l.SetLatency(core.Latency{Unhealthy: core.Mask(0).With(int(rest[0][0] - 'a'))})
 	case "detach":

@@ -11,8 +11,8 @@ import (
 //
 // That extension succeeds only for votes with exactly the lease's token. A holder sometimes gives its votes a
 // higher one, so that it can add a vote in a store whose counter has passed its token (see Quorum.raise). This
-// file therefore also decides whether a lease can be resumed at present and on which set, and when the
-// extension may continue with the higher token.
+// file therefore also decides whether a lease can be resumed at present, and on which set. Resume must not
+// accept a higher token, because a delayed request can obtain such a vote after another holder has come and gone.
 
 // Resume takes over a lease that another process gave up with Detach. As in a renewal, it sends
 // every store an Extend for exactly that owner and token. The lock is held once a quorum has
@@ -112,22 +112,4 @@ func (q *Quorum) resume(now clock.Instant, attempt uint32, token int64, ttl time
 	}
 	q.ExtendAs(now, attempt, token, ttl)
 	q.until = now // ExtendAs assumes that the lease is valid already
-}
-
-// resumesRaisedVotes reports whether the round of Resume has found that another process resumed the same lease and
-// raised its votes. As in raise, such votes rule out a later holder only if no request for a new vote was delayed.
-func (q *Quorum) resumesRaisedVotes(c call, a Response) bool {
-	resuming := q.phase == PhaseHeld && q.round.active && q.until == q.start
-	return resuming && !q.lateRequest && max(a.Token, q.maxToken) > c.floor
-}
-
-// adoptToken repeats the round's requests that had a lower floor than token, so that a quorum confirms one token.
-func (q *Quorum) adoptToken(now clock.Instant, token int64) {
-	q.maxToken = max(q.maxToken, token)
-	for i := range q.members {
-		if m := &q.members[i]; m.vote == granted && m.call.floor < q.maxToken {
-			m.want, m.extendedRound = wantExtend, 0
-			q.flush(now, i)
-		}
-	}
 }

@@ -58,8 +58,8 @@ func TestResumedLeaseGetsItsSpareVoteUnlessARequestMayArrive(t *testing.T) {
 	}
 }
 
-// The process that resumes the lease first raises its votes, and then stops without saving new data.
-func TestDataCanBeResumedAgainAfterTheVotesWereRaised(t *testing.T) {
+// The spare store's counter is ahead, and the process that resumes the lease first stops without saving new data.
+func TestDataCanBeResumedAgainAfterAResumeWithoutRenewal(t *testing.T) {
 	for _, slow := range []int{0, 1, 2} {
 		inBubble(t, 3, func(t *testing.T, b *bed) {
 			b.allowHandovers()
