@@ -11,26 +11,27 @@ import (
 // with the store itself. Spoiled does not implement those interfaces directly, so that [quorum.As]
 // finds only the ones that the wrapped store has.
 func (s *Spoiled) Unwrap() quorum.Store {
-	chain := s.wrapped()
-	if _, ok := quorum.As[quorum.Inspector](chain); ok {
+	under := s.wrapped()
+	chain := under
+	if _, ok := quorum.As[quorum.Inspector](under); ok {
 		chain = &inspector{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.Lister](chain); ok {
+	if _, ok := quorum.As[quorum.Lister](under); ok {
 		chain = &lister{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.ValueStore](chain); ok {
+	if _, ok := quorum.As[quorum.ValueStore](under); ok {
 		chain = &valueStore{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.HighWater](chain); ok {
+	if _, ok := quorum.As[quorum.HighWater](under); ok {
 		chain = &highWater{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.CounterScanner](chain); ok {
+	if _, ok := quorum.As[quorum.CounterScanner](under); ok {
 		chain = &counterScanner{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.Membership](chain); ok {
+	if _, ok := quorum.As[quorum.Membership](under); ok {
 		chain = &membership{link{s, chain}}
 	}
-	if _, ok := quorum.As[quorum.Watcher](chain); ok {
+	if _, ok := quorum.As[quorum.Watcher](under); ok {
 		chain = &watcher{link{s, chain}}
 	}
 	return chain

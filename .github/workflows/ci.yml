@@ -40,5 +40,6 @@ jobs:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
       - run: make test
+      - run: make test PACKAGES="./stores/sqlitestore ./cmd/quorum/internal/storeset"
       - name: Run a command under the default local lock
         run: go run ./cmd/quorum run --try smoke -- true

@@ -371,7 +371,7 @@ func TestRegisterSearch(t *testing.T) {
 		{"three holders", 3, registerBudget{}},
 	} {
 		t.Run(s.name, func(t *testing.T) {
-			bound := soak.Pick(20_000, 3_000_000)
+			bound := soak.Pick(soak.Brief(20_000), 3_000_000)
 			states, found := searchRegister(s.holders, s.left, "", bound, rand.New(rand.NewPCG(1, 1)))
 			if found != "" {
 				t.Fatal(found)

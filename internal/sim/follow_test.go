@@ -121,16 +121,18 @@ func TestFollowingMutantsAreDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		bug      core.Bugs
 		detected func(uint64, core.Bugs) bool
+		first    uint64 // the seed to try first, which shortens the search
 	}{
-		"a move extends the validity":     {core.BugMoveRenews, overlaps},
-		"the new set is used too early":   {core.BugFollowEarly, losesLease},
-		"the TTL is not limited":          {core.BugMoveKeepsTTL, losesLease},
-		"a mismatch drops the vote":       {core.BugMismatchDropsVote, losesLease},
-		"a lagging lease cannot catch up": {core.BugOldQuorumNeverSuffices, losesLease},
+		"a move extends the validity":     {core.BugMoveRenews, overlaps, 0},
+		"the new set is used too early":   {core.BugFollowEarly, losesLease, 0},
+		"the TTL is not limited":          {core.BugMoveKeepsTTL, losesLease, 0},
+		"a mismatch drops the vote":       {core.BugMismatchDropsVote, losesLease, 0},
+		"a lagging lease cannot catch up": {core.BugOldQuorumNeverSuffices, losesLease, 552},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(2000) {
-				if c.detected(seed, c.bug) {
+			const seeds = 2000
+			for i := range uint64(seeds) {
+				if seed := (c.first + i) % seeds; c.detected(seed, c.bug) {
 					t.Logf("detected at seed %d", seed)
 					return
 				}

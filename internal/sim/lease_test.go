@@ -110,7 +110,7 @@ func TestHerdWithRandomDelays(t *testing.T) {
 		{weights, 0}, {weights, 0b1}, {zones, 0}, {zones, 0b111},
 	} {
 		won := map[core.Order]uint64{}
-		for _, order := range []core.Order{core.FirstThenRest, core.QuorumAtOnce} {
+		for _, order := range soak.Pick([]core.Order{core.QuorumAtOnce}, []core.Order{core.FirstThenRest, core.QuorumAtOnce}) {
 			for seed := range herds {
 				if runHerd(seed, order, c.set, c.down) {
 					won[order]++

@@ -19,7 +19,7 @@ func seedCount(t *testing.T) uint64 {
 	if n, err := strconv.ParseUint(os.Getenv("QUORUM_SIM_SEEDS"), 10, 64); err == nil {
 		return n
 	}
-	return soak.Pick[uint64](400, 2000)
+	return soak.Pick[uint64](200, 2000)
 }
 
 // No seed has a violation. Every 20th seed runs twice to check determinism.

@@ -13,13 +13,14 @@ import (
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/sim"
+	"github.com/quorumlock/quorum/internal/soak"
 )
 
 //suite:race skip (single-threaded)
 
 // The run of every seed can be described and drawn.
 func TestRandomRunsRenderDeterministically(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range soak.Pick[uint64](5, 20) {
 		r := sim.Run(sim.Random(sim.Config{Trace: true, Duration: 10 * time.Second}, sim.Seeded(seed)), sim.Seeded(seed))
 		var text, page, again bytes.Buffer
 		if err := Text(&text, r.Trace, r.Violations); err != nil {

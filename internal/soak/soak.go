@@ -23,3 +23,12 @@ func Brief(n int) int {
 	}
 	return n
 }
+
+// OneOf returns the cases to run in one row of a grid: all of them under `make soak`, and otherwise
+// one. Consecutive rows get consecutive cases, and [Seed] shifts the selection. With the default
+// seed, row 0 gets the first case.
+func OneOf[T any](row int, cases ...T) []T {
+	n := uint64(len(cases))
+	i := (Seed(1)%n + n - 1 + uint64(row)) % n
+	return Pick(cases[i:i+1], cases)
+}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/memkv"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -128,7 +131,9 @@ func conditions() (all []condition) {
 	for _, k := range callKinds {
 		all = append(all, condition{name: "saturated by " + k.name, load: &k})
 	}
-	for name, fault := range map[string]error{"throttled": kvstore.ErrThrottled, "down": errors.New("connection refused")} {
+	faults := map[string]error{"throttled": kvstore.ErrThrottled, "down": errors.New("connection refused")}
+	for _, name := range slices.Sorted(maps.Keys(faults)) {
+		fault := faults[name]
 		for _, outage := range []time.Duration{500 * ms, 5 * time.Second} {
 			all = append(all, condition{name: fmt.Sprint(name, " for ", outage), fault: fault, outage: outage})
 		}
@@ -138,8 +143,8 @@ func conditions() (all []condition) {
 }
 
 func TestEveryKindOfCallMakesProgress(t *testing.T) {
-	for _, b := range backends {
-		for _, c := range conditions() {
+	for row, c := range conditions() {
+		for _, b := range soak.OneOf(row, backends...) {
 			t.Run(b.name+"/"+c.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { c.run(t, b) })
 			})

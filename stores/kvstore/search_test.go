@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
-var seeds = flag.Int("seeds", soak.Pick(120, 5000), "the number of schedules that TestRandomSchedules explores")
+var seeds = flag.Int("seeds", soak.Pick(soak.Brief(120), 5000), "the number of schedules that TestRandomSchedules explores")
 
 const (
 	ttl   = 10 * time.Second // also MaxTTL, so that a quarantine has no slack

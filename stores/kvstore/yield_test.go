@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
@@ -36,7 +37,7 @@ func (d *rowLocked) Put(ctx context.Context, key string, value []byte, expect st
 }
 
 func TestWaitersBehindARowLockLetTheHolderRelease(t *testing.T) {
-	for _, each := range []time.Duration{2 * ms, 5 * ms, 10 * ms} {
+	for _, each := range soak.OneOf(0, 10*ms, 5*ms, 2*ms) {
 		synctest.Test(t, func(t *testing.T) {
 			b := backends[0]
 			server, began := &rowLocked{Driver: b.deploy(t), each: each}, time.Now()

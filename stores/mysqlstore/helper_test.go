@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorum/stores/mysqlstore"
 )
 
+//suite:unit skip (nearly all tests need a server)
 //suite:integration first
 //suite:store names mysql mariadb
 //suite:store needs mysql mariadb

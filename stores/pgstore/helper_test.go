@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
+//suite:unit skip (the driver is slow to compile, and nearly all tests need a server)
 //suite:integration first
 //suite:store names postgres postgresql
 //suite:store needs postgres pgbouncer

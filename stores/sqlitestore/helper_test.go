@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
-//suite:unit first
+//suite:unit skip (the SQLite driver is slow to compile)
 
 // All requests in these tests use this MaxTTL and fingerprint.
 const (

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -138,7 +139,7 @@ func TestSlowAcquisitionExpires(t *testing.T) {
 func TestStoresSlowerThanTheTTLAreUnavailable(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		l := b.locker(quorum.TTL(250*time.Millisecond), quorum.CallLimit(250*time.Millisecond), quorum.Drift(0, 0))
-		for late := 130 * time.Millisecond; late < 240*time.Millisecond; late += time.Millisecond {
+		for late := 130 * time.Millisecond; late < 240*time.Millisecond; late += soak.Pick[time.Duration](3, 1) * time.Millisecond {
 			b.faultAll(storetest.VerbAcquire, storetest.LateReply(late))
 			if _, err := l.TryAcquire(t.Context(), late.String()); err != nil && matchedErrors(err) != "ErrNoQuorum" {
 				t.Errorf("responses after %v: %v, want the lock or ErrNoQuorum", late, err)

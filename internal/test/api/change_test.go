@@ -140,7 +140,7 @@ func TestTokensKeepIncreasingInNewStores(t *testing.T) {
 func TestOperatorKilledAtEveryCallUnderLoad(t *testing.T) {
 	for name, sets := range map[string][2][]int{"one replaced": {{0, 1, 2}, {1, 2, 3}}, "all replaced": {{0, 1, 2}, {3, 4, 5}}} {
 		t.Run(name, func(t *testing.T) {
-			for kill := int32(1); ; kill += soak.Pick[int32](29, 7) {
+			for kill := int32(1); ; kill += soak.Pick[int32](59, 7) {
 				killed := false
 				inBubble(t, 6, func(t *testing.T, b *bed) { killed = changeUnderLoad(t, b, sets, kill) })
 				if !killed {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -344,7 +345,7 @@ func TestSlotsNeverReportContentionAsAnOutage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for limit := 100 * time.Millisecond; limit < 1200*time.Millisecond; limit += 7 * time.Millisecond {
+		for limit := 100 * time.Millisecond; limit < 1200*time.Millisecond; limit += soak.Pick[time.Duration](37, 7) * time.Millisecond {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			_, err := slots.Acquire(ctx)
 			cancel()

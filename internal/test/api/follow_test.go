@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -81,7 +83,7 @@ var (
 )
 
 func TestRunningClientsFollowAChange(t *testing.T) {
-	for name, sets := range map[string][2]layout{
+	changes := map[string][2]layout{
 		"three to five":  {threeStores, {stores: []int{0, 1, 2, 3, 4}}},
 		"five to three":  {{stores: []int{0, 1, 2, 3, 4}}, {stores: []int{2, 3, 4}}},
 		"all replaced":   {threeStores, otherStores},
@@ -90,15 +92,18 @@ func TestRunningClientsFollowAChange(t *testing.T) {
 		"strategy":       {threeStores, {stores: threeStores.stores, strategy: quorum.Unanimous()}},
 		"to nested sets": {threeStores, {stores: []int{0, 1, 2, 3, 4, 5, 6, 7, 8}, zones: true}},
 		"from nested":    {{stores: []int{0, 1, 2, 3, 4, 5}, zones: true}, {stores: []int{6, 7, 8}}},
-	} {
-		for procedure, c := range map[string]struct {
-			pause time.Duration
-			steps []quorum.ChangeStage
-		}{
-			"in steps":      {3 * time.Second, allSteps},
-			"in one call":   {0, []quorum.ChangeStage{quorum.ChangeDone}},
-			"after abandon": {3 * time.Second, append([]quorum.ChangeStage{quorum.ChangeJoined, quorum.ChangeOld}, allSteps...)},
-		} {
+	}
+	procedures := map[string]struct {
+		pause time.Duration
+		steps []quorum.ChangeStage
+	}{
+		"in steps":      {3 * time.Second, allSteps},
+		"in one call":   {0, []quorum.ChangeStage{quorum.ChangeDone}},
+		"after abandon": {3 * time.Second, append([]quorum.ChangeStage{quorum.ChangeJoined, quorum.ChangeOld}, allSteps...)},
+	}
+	for row, name := range slices.Sorted(maps.Keys(changes)) {
+		for _, procedure := range soak.OneOf(row, slices.Sorted(maps.Keys(procedures))...) {
+			sets, c := changes[name], procedures[procedure]
 			t.Run(name+"/"+procedure, func(t *testing.T) {
 				inBubble(t, 9, func(t *testing.T, b *bed) {
 					r := rollout{b, sets[0], sets[1]}

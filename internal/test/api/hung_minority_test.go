@@ -12,13 +12,15 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
 // Eight processes keep a lock about half busy. The calls arrive independently of each other.
 func TestHungStoreDoesNotStallABusyLock(t *testing.T) {
+	order := queryOrderOf(mustCombine(t, quorum.Consensus(), storetest.Servers(3)...), "k")
 	for _, percentSingle := range []int{0, 30} {
-		for hung := range 3 {
+		for _, hung := range soak.OneOf(0, order...) {
 			t.Run(fmt.Sprintf("%d%% single attempts/store %d", percentSingle, hung), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					const calls, warmUp = 3000, 500

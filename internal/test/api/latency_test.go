@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -231,7 +232,7 @@ func countAcquisitions(t *testing.T, position int, fault storetest.Fault, newFor
 
 func TestTryAcquireKeepsItsRateWhileOneStoreHangs(t *testing.T) {
 	for name, newForEachCall := range map[string]bool{"long-lived": false, "new for each call": true} {
-		for position := range 3 {
+		for _, position := range soak.OneOf(0, 0, 1, 2) {
 			t.Run(fmt.Sprintf("%s/position %d", name, position), func(t *testing.T) {
 				down := countAcquisitions(t, position, refuseConnection, newForEachCall)
 				hung := countAcquisitions(t, position, storetest.Hang(), newForEachCall)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -231,9 +232,10 @@ func TestHandoverFollowsWhatTheStoresSupport(t *testing.T) {
 func TestHandoverContinuesWhileAStoreHangs(t *testing.T) {
 	const processes, outage = 6, 300 * time.Millisecond
 	var slowest time.Duration
-	for store := range 3 {
-		// The hang begins at each stage of a handover.
-		for offset := 100 * time.Microsecond; offset < relayRoundTrip+relayHold; offset += 500 * time.Microsecond {
+	// The hang begins at each stage of a handover.
+	const step = 500 * time.Microsecond
+	for offset := 100 * time.Microsecond; offset < relayRoundTrip+relayHold; offset += step {
+		for _, store := range soak.OneOf(int(offset/step), 0, 1, 2) {
 			inRelay(t, func(t *testing.T, r *relay) {
 				time.AfterFunc(100*time.Millisecond+offset, func() {
 					until := time.Now().Add(outage)

@@ -352,9 +352,9 @@ func (a *driftingCounters) Release(ctx context.Context, r quorum.Request) error 
 // get them, so the votes cannot split. Turns carry the counters, so the token needs no write-back
 // unless a store outside the quorum has a higher one.
 func TestHandoffTakesTwoRoundTrips(t *testing.T) {
-	for _, stores := range []int{1, 3, 5} {
-		for _, order := range []quorum.Order{quorum.InOrder, quorum.FirstThenRest, quorum.AllAtOnce, quorum.QuorumAtOnce} {
-			for _, differ := range []bool{false, true} {
+	for i, stores := range []int{1, 3, 5} {
+		for j, order := range []quorum.Order{quorum.InOrder, quorum.FirstThenRest, quorum.AllAtOnce, quorum.QuorumAtOnce} {
+			for _, differ := range soak.OneOf(i+j, false, true) {
 				t.Run(fmt.Sprintf("%d stores, %v, counters differ: %v", stores, order, differ), func(t *testing.T) {
 					inBubble(t, stores, func(t *testing.T, b *bed) { b.twoTrips(order, differ) })
 				})

@@ -7,4 +7,6 @@ import (
 	"github.com/quorumlock/quorum/internal/machinestores/isolated"
 )
 
+//suite:unit skip (the SQLite and PostgreSQL drivers are slow to compile)
+
 func TestMain(m *testing.M) { os.Exit(isolated.Run(m)) }
