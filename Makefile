@@ -28,7 +28,7 @@ check: rules ## run gofmt, go vet, staticcheck and the repository's own rules; P
 	"$$(GOWORK=off go -C internal/test/tools tool -n staticcheck)" $(or $(PACKAGES),$(all))
 
 rules:
-	go test -vet=off -run '^TestRules' ./internal/test/repocheck
+	go test -vet=off -timeout 0 -run '^TestRules' ./internal/test/repocheck
 
 # These packages and their dependencies include all code for particular systems. Optimizing would only cost time.
 cross_packages := ./clock ./internal/platform ./internal/testserver ./stores/filestore ./stores/sqlitestore ./cmd/quorum ./cmd/quorum/internal/job
@@ -39,7 +39,7 @@ cross: ## compile and vet the code that depends on the operating system for macO
 	GOOS=windows GOARCH=amd64 $(cross_vet)
 	GOOS=linux GOARCH=386 $(cross_vet) $(or $(PACKAGES),./... ./config ./stores/pgstore ./stores/redisstore)
 
-test: ## run the unit, property and simulation tests; needs no servers; PACKAGES=./internal/core selects some
+test: ## run the unit, property and simulation tests; needs no servers; HEAVY=1 adds the load tests; PACKAGES=./internal/core selects some
 	@scripts/test unit $(PACKAGES)
 
 test-integration: ## test real servers, docs, examples, installation and earlier releases; STORE=redis|postgres|mysql|mongodb|dynamodb|etcd|consul|kubernetes tests one store
@@ -74,7 +74,7 @@ exhaustive: ## run the searches of the protocol at full size, which make test st
 
 torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); STORES=redis|mixed|etcd|consul|databases selects a setup; TTL=3s,6s repeats an inconclusive run
 	@scripts/servers git $(or $(filter etcd consul,$(STORES)),cc redis $(if $(filter databases,$(STORES)),mysql mongodb,$(if $(filter redis,$(STORES)),,postgres etcd consul)))
-	QUORUM_INTEGRATION=1 QUORUM_TORTURE=$(TIME) QUORUM_TORTURE_SEED=$(QUORUM_SEED) QUORUM_TORTURE_TTL=$(TTL) \
+	GOFLAGS="$$(go env GOFLAGS) -ldflags=-s" QUORUM_INTEGRATION=1 QUORUM_TORTURE=$(TIME) QUORUM_TORTURE_SEED=$(QUORUM_SEED) QUORUM_TORTURE_TTL=$(TTL) \
 		go test -vet=off -count=1 -timeout 0 -v $(if $(filter databases,$(STORES)),-tags databases) -run '^TestTorture$$/$(STORES)' ./internal/test/mixed/torture
 
 fuzz: ## run every fuzz target for FUZZTIME (60s)

@@ -21,6 +21,7 @@ func numbered(format string, n int) string {
 
 func brackets(n int) string { return strings.Repeat("[", n) + strings.Repeat("]", n) }
 
+//suite:test heavy
 func TestOversizedInputIsRejectedBrieflyWithItsCause(t *testing.T) {
 	const deep, many, aliases = "more than 32 levels", "more than 10000 keys", "aliases repeat too much"
 	huge, long := strings.Repeat("x", 1_000_000), strings.Repeat("x", 60_000)
@@ -62,6 +63,7 @@ func TestOversizedInputIsRejectedBrieflyWithItsCause(t *testing.T) {
 	}
 }
 
+//suite:test heavy
 func TestFilesWithinTheLimitsAreRead(t *testing.T) {
 	noise := strings.Repeat("[{.=:", 3000)
 	for name, text := range map[string]string{

@@ -39,7 +39,7 @@ jobs:
         with:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
-      - run: make test
+      - run: make test HEAVY=1
       - run: make test PACKAGES="./stores/sqlitestore ./cmd/quorum/internal/storeset"
       - name: Run a command under the default local lock
         run: go run ./cmd/quorum run --try smoke -- true

@@ -22,11 +22,13 @@ jobs:
           - { name: 32-bit, command: make cross PACKAGES=github.com/quorumlock/quorum/... }
           - { name: searches, command: make exhaustive }
           - { name: simulation, command: make sim SIM_TIME=60m SEED=$GITHUB_RUN_ID }
-          - { name: unit, command: make test SEED=$GITHUB_RUN_ID }
+          - { name: unit, command: make test HEAVY=1 SEED=$GITHUB_RUN_ID }
           - { name: stores, command: make test-integration SEED=$GITHUB_RUN_ID }
+          - { name: soak, command: make soak SEED=$GITHUB_RUN_ID }
+          - { name: race, command: make race HEAVY=1 SEED=$GITHUB_RUN_ID }
           - { name: faults, command: "make torture TIME=10m TTL=3s,6s,12s STORES=redis SEED=$GITHUB_RUN_ID" }
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 300
     container:
       image: golang:1.26-bookworm
       options: --init # reaps the processes that tests orphan

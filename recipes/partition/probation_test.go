@@ -34,6 +34,7 @@ func (s estimating) Inspect(ctx context.Context, r quorum.Request) (quorum.State
 	return state, err
 }
 
+//suite:test heavy
 func TestCrashLoopingMemberDoesNotStarveHealthyOnes(t *testing.T) {
 	for _, tc := range []struct {
 		life, down, ttl time.Duration

@@ -77,6 +77,7 @@ func (c *cluster) startWorkers(isBad func(shard string) bool) {
 	c.settle("start", 64, limit)
 }
 
+//suite:test heavy
 func TestWorkerKeepsItsPartitionsThroughShortOutage(t *testing.T) {
 	for phase := range 5 { // of the renewals
 		inCluster(t, func(t *testing.T, c *cluster) {

@@ -177,6 +177,7 @@ func TestContendersTakeTurns(t *testing.T) {
 	}
 }
 
+//suite:test heavy
 func TestOneProcessHolds2000Leases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &distant{Driver: memkv.New(time.Now)}

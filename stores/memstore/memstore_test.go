@@ -132,6 +132,7 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
+//suite:test heavy
 func TestIdleKeysAreDropped(t *testing.T) {
 	const limit = 10 << 20
 	names := soak.Pick(100_000, 1_000_000)

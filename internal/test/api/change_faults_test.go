@@ -35,6 +35,7 @@ func longestPause(t *testing.T, l *quorum.Locker) (stop func() time.Duration) {
 	return func() time.Duration { cancel(); running.Wait(); return longest }
 }
 
+//suite:test heavy
 func TestHungStoreDoesNotDisturbAChange(t *testing.T) {
 	five := layout{stores: []int{0, 1, 2, 3, 4}}
 	for name, c := range map[string]struct {

@@ -23,6 +23,8 @@ func (b *bed) addLatency() {
 
 // Sixteen processes that acquire a lock again and again get it equally often, with each
 // AskOrder.
+//
+//suite:test heavy
 func TestContendingProcessesAcquireEquallyOften(t *testing.T) {
 	const workers, hold = 16, time.Millisecond
 	for _, c := range []struct {

@@ -17,6 +17,8 @@ import (
 )
 
 // Eight processes keep a lock about half busy. The calls arrive independently of each other.
+//
+//suite:test heavy
 func TestHungStoreDoesNotStallABusyLock(t *testing.T) {
 	order := queryOrderOf(mustCombine(t, quorum.Consensus(), storetest.Servers(3)...), "k")
 	for _, percentSingle := range []int{0, 30} {

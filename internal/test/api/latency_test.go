@@ -230,6 +230,7 @@ func countAcquisitions(t *testing.T, position int, fault storetest.Fault, newFor
 	return int(wins.Load())
 }
 
+//suite:test heavy
 func TestTryAcquireKeepsItsRateWhileOneStoreHangs(t *testing.T) {
 	for name, newForEachCall := range map[string]bool{"long-lived": false, "new for each call": true} {
 		for _, position := range soak.OneOf(0, 0, 1, 2) {

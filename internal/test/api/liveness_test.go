@@ -390,6 +390,7 @@ func (p path) reach(stores ...int) {
 	}
 }
 
+//suite:test heavy
 func TestOnlyMajorityPartitionAcquiresLock(t *testing.T) {
 	for name, strategy := range map[string]quorum.Strategy{"Consensus": quorum.Consensus(), "Unanimous": quorum.Unanimous()} {
 		t.Run(name, func(t *testing.T) {

@@ -149,6 +149,8 @@ func TestRenewalConcurrencyIsLimited(t *testing.T) {
 }
 
 // A lease with a 2 s TTL does not queue behind thousands of renewals of leases with a 30 s TTL.
+//
+//suite:test heavy
 func TestShortLeasesAreRenewedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHeldLeases(t, 5000)
@@ -173,6 +175,8 @@ func TestShortLeasesAreRenewedFirst(t *testing.T) {
 }
 
 // An EventExpiring for a lease that waits for its renewal does not start the renewal.
+//
+//suite:test heavy
 func TestExpiryWarningDoesNotStartRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newHeldLeases(t, 6000) // renewals are due at 10 s, and EventExpiring at 15 s

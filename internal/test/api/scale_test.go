@@ -17,6 +17,8 @@ import (
 )
 
 // TestHeldLeaseIsSmall measures the memory footprint of a held lease.
+//
+//suite:test heavy
 func TestHeldLeaseIsSmall(t *testing.T) { synctest.Test(t, testHeldLeaseIsSmall) }
 
 func testHeldLeaseIsSmall(t *testing.T) {
@@ -63,6 +65,8 @@ func inUse() int {
 
 // A process with many leases needs few goroutines to renew them all in time and to release
 // them.
+//
+//suite:test heavy
 func TestManyLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		many := soak.Pick(3000, 10_000)

@@ -59,6 +59,7 @@ func TestSemaphoreWorksOffABurst(t *testing.T) {
 	}
 }
 
+//suite:test heavy
 func TestSemaphoreRecoversFromAStallWhileCallsKeepArriving(t *testing.T) {
 	const n, hold, stall = 16, 400 * time.Millisecond, 3 * time.Second
 	const interval = 2 * hold / n // half of the capacity

@@ -13,6 +13,8 @@ import (
 )
 
 // Each call creates its Slots, so only the other calls of the process know that the holds are short.
+//
+//suite:test heavy
 func TestSlotsCreatedForEachCallWorkOffABacklog(t *testing.T) {
 	const backlog, calls = 100, 500
 	for seed := range uint64(4) {

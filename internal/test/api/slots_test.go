@@ -115,6 +115,7 @@ func (b *bed) varyLatency() {
 	}
 }
 
+//suite:test heavy
 func TestEachContendedSlotReachesHalfTheRateOfAPlainLock(t *testing.T) {
 	for _, job := range []time.Duration{0, 100 * time.Millisecond, 2 * time.Second} {
 		for _, n := range []int{1, 3} {

@@ -258,6 +258,7 @@ func TestCompletedJobsSurviveTheDocumentedRollingRestart(t *testing.T) {
 	})
 }
 
+//suite:test heavy
 func TestShortLivedClientsResumeValueRecovery(t *testing.T) {
 	const jobs = 900
 	for name, use := range map[string]func(*testing.T, *quorum.Locker){

@@ -351,6 +351,8 @@ func (a *driftingCounters) Release(ctx context.Context, r quorum.Request) error 
 // Once it has turns in a quorum, the waiter requests all votes concurrently. No other client can
 // get them, so the votes cannot split. Turns carry the counters, so the token needs no write-back
 // unless a store outside the quorum has a higher one.
+//
+//suite:test heavy
 func TestHandoffTakesTwoRoundTrips(t *testing.T) {
 	for i, stores := range []int{1, 3, 5} {
 		for j, order := range []quorum.Order{quorum.InOrder, quorum.FirstThenRest, quorum.AllAtOnce, quorum.QuorumAtOnce} {

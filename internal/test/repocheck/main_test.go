@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
+//suite:unit skip (make check runs the rules)
 //suite:integration first
 //suite:race skip (it only supports tests)
 
@@ -110,7 +111,7 @@ func buildCommand(t *testing.T) string {
 		if err := os.Mkdir(bin, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		testserver.Build(t, "cmd/quorum", bin, ".", "-ldflags=-w -X="+rootModule+"/internal/machinestores.File="+machineFile())
+		testserver.Build(t, "cmd/quorum", bin, ".", "-ldflags=-s -X="+rootModule+"/internal/machinestores.File="+machineFile())
 		commandDir = bin
 	})
 	if commandDir == "" {

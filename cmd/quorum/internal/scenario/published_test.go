@@ -117,6 +117,7 @@ func TestRedlockRestartWithDataKeepsLocksAndDelaysNothing(t *testing.T) {
 	}
 }
 
+//suite:test heavy
 func TestRedlockShowsNoTokensRepairsOrQuarantine(t *testing.T) {
 	t.Parallel()
 	foreign := regexp.MustCompile(`(?i).{0,40}(token|with fencing|fenced|repair|quarantine[d<]).{0,40}`)

@@ -65,6 +65,8 @@ func plainRun(j *job, seed uint64) *sim.Report {
 
 // The estimate from weighted short runs agrees with a direct simulation of a day in which faults
 // are frequent enough to measure.
+//
+//suite:test heavy
 func TestEstimateAgreesWithDirectSimulation(t *testing.T) {
 	t.Parallel()
 	calm := loads["calm"]
