@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -12,10 +14,16 @@ import (
 // share it. scripts/servers uses the same directory.
 var cacheDir = filepath.Join(cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(os.Getenv("HOME"), ".cache")), "quorum-test")
 
-// Build compiles a package or a file, resolving modules from dir.
+// Build compiles a package or a file, resolving modules from dir. If source is a pattern, program
+// is a directory.
 func Build(t testing.TB, dir, program, source string, flags ...string) {
 	t.Helper()
-	cmd := exec.Command("go", append(append([]string{"build", "-o", program}, flags...), source)...)
+	// Linking takes seconds. Unlike go build, go run keeps the executable in the build cache.
+	args := slices.Concat([]string{"run", "-exec", "cp"}, flags, []string{source, program})
+	if strings.HasSuffix(source, "...") {
+		args = slices.Concat([]string{"build", "-o", program}, flags, []string{source})
+	}
+	cmd := exec.Command("go", args...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s in %s: %v\n%s", source, dir, err, out)

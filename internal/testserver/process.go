@@ -103,10 +103,11 @@ func (p *process) logOutput(cmd *exec.Cmd) *exec.Cmd {
 	return cmd
 }
 
-// await polls until the server is ready, exits or times out.
+// await polls until the server is ready, exits or times out. The pauses grow, because a probe can
+// cost a TLS handshake and would compete with a server that starts slowly.
 func (p *process) await() error {
 	deadline := time.Now().Add(startLimit)
-	for {
+	for pause := pollEvery; ; pause = min(pause*5/4, 20*pollEvery) {
 		err := p.ready()
 		if err == nil {
 			return nil
@@ -115,7 +116,7 @@ func (p *process) await() error {
 		case <-p.done:
 			p.running = nil
 			return fmt.Errorf("%s exited during startup; its log ends with:\n%s", p.name, p.tail())
-		case <-time.After(pollEvery):
+		case <-time.After(pause):
 		}
 		if time.Now().After(deadline) {
 			p.end(syscall.SIGKILL)

@@ -4,12 +4,14 @@ package mixed
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
@@ -20,13 +22,14 @@ func TestChangeWithAHungServerLosesNoLease(t *testing.T) {
 	// TestHungStoreDoesNotDisturbAChange covers a TTL of 3 s in fake time.
 	const ttl = 10 * time.Second
 	command := buildCommand(t)
-	for _, row := range []struct {
+	rows := []struct {
 		name, to, step string
 	}{
 		{"three to five stores", "a b c d e", "apply"},
 		{"to a disjoint set", "d e f", "apply"},
 		{"abandoned at joined", "d e f", "abandon"},
-	} {
+	}
+	for _, row := range slices.Concat(soak.OneOf(1, rows[:2]...), rows[2:]) {
 		t.Run(row.name, func(t *testing.T) {
 			from, to := storeSet{"a b c", ttl}, storeSet{row.to, ttl}
 			s, servers := newRedisSite(t, command, from, "a b c d e f")

@@ -26,7 +26,11 @@ func TestEarlierReleasesShareTheStoresDuringChanges(t *testing.T) {
 }
 
 func testSharedStoresDuringChanges(t *testing.T, release testserver.Release, v versions) {
-	for name, command := range map[string]string{"current": v.current, release.String(): v.latest, testserver.SecondRelease.String(): v.second} {
+	operators := map[string]string{"current": v.current}
+	for _, earlier := range soak.OneOf(0, testserver.SecondRelease, release) { // testFinishingAChange gets the other one
+		operators[earlier.String()] = earlier.Command(t)
+	}
+	for name, command := range operators {
 		t.Run("operator "+name, func(t *testing.T) {
 			t.Parallel()
 			m := startMixedSite(t, v, command, "a b c d e f g")
@@ -56,10 +60,10 @@ func TestChangeThatAnEarlierReleaseBeganCanBeFinished(t *testing.T) {
 }
 
 func testFinishingAChange(t *testing.T, latest testserver.Release, v versions) {
-	for release, command := range map[testserver.Release]string{latest: v.latest, testserver.SecondRelease: v.second} {
+	for _, release := range soak.OneOf(1, testserver.SecondRelease, latest) {
 		t.Run(release.String(), func(t *testing.T) {
 			t.Parallel()
-			m := startMixedSite(t, v, command, "a b c d e f g h i j")
+			m := startMixedSite(t, v, release.Command(t), "a b c d e f g h i j")
 			to := m.next("d e f")
 			m.configure(to)
 			for _, stage := range []quorum.ChangeStage{quorum.ChangeJoining, quorum.ChangeJoined} {

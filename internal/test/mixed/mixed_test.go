@@ -21,10 +21,10 @@ import (
 func TestMixedQuorums(t *testing.T) {
 	t.Parallel()
 	redisNode, etcdNode, postgresNode := redisServer(t), etcdServer(t), postgresServer(t)
-	for _, servers := range [][]server{
+	for _, servers := range soak.OneOf(1, [][]server{
 		{redisNode, etcdNode, postgresNode},
 		{redisNode, etcdNode, postgresNode, consulServer(t), redisServer(t)},
-	} {
+	}...) {
 		t.Run(kindsOf(servers), func(t *testing.T) {
 			acceptance.Suite{TTL: ttl, New: func(t *testing.T) []acceptance.Member { return members(t, servers) }}.Run(t)
 		})

@@ -16,8 +16,13 @@ var shippedAPIChanges = map[testserver.Release][]string{
 
 func TestReleasedAPIIsKept(t *testing.T) {
 	t.Parallel()
+	var trees []string
+	for _, release := range testserver.Releases {
+		trees = append(trees, release.Tree(t))
+	}
+	changes := apiChanges(t, rootModule+"/...", ".", trees...)
 	forEachRelease(t, func(t *testing.T, release testserver.Release) {
-		for _, change := range apiChanges(t, rootModule+"/...", release.Tree(t), ".") {
+		for _, change := range changes[release.Tree(t)] {
 			if !slices.Contains(shippedAPIChanges[release], change) {
 				t.Errorf("incompatible API change: %s", change)
 			}
@@ -42,20 +47,29 @@ func TestAPICheckReportsOnlyChangesThatBreakUsers(t *testing.T) {
 		"internal/x/x.go": "package x; type Public struct{ A int }; type Private struct{ A int }",
 	})
 	want := []string{"m/gone: package removed", "m/internal/x: Public.B: removed", "m: C: value changed from 1 to 2"}
-	if got := apiChanges(t, "./...", before, after); !slices.Equal(got, want) {
-		t.Errorf("changes = %q, want %q", got, want)
+	if got := apiChanges(t, "./...", after, after, before); len(got) != 1 || !slices.Equal(got[before], want) {
+		t.Errorf("changes = %q, want only %q since %s", got, want, before)
 	}
 }
 
-// apiChanges returns the incompatible changes that apidiff finds between two source trees.
-func apiChanges(t *testing.T, pattern, before, after string) []string {
+// apiChanges returns the incompatible changes that apidiff finds in a source tree, for each of
+// the earlier ones.
+func apiChanges(t *testing.T, pattern, after string, before ...string) map[string][]string {
 	t.Helper()
 	tool := strings.TrimSpace(goTool(t, "internal/test/tools", "tool", "-n", "apicheck"))
-	cmd := lowPriority(t, tool, pattern, before, after)
+	cmd := lowPriority(t, tool, append([]string{pattern, after}, before...)...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("apicheck: %v", err)
 	}
-	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' })
+	changes := map[string][]string{}
+	for line := range strings.Lines(string(out)) {
+		tree, change, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		if !slices.Contains(before, tree) {
+			t.Fatalf("apicheck printed %q, which names no earlier tree", line)
+		}
+		changes[tree] = append(changes[tree], change)
+	}
+	return changes
 }

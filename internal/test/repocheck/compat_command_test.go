@@ -16,11 +16,12 @@ import (
 // Released subcommands and flags keep their names, value types and defaults. The only exception is
 // the default query order, on which clients need not agree.
 func TestReleasedFlagsAreKept(t *testing.T) {
-	forEachRelease(t, testReleasedFlagsAreKept)
+	testserver.Integration(t)
+	current := flags(t, buildCommand(t))
+	forEachRelease(t, func(t *testing.T, release testserver.Release) { testReleasedFlagsAreKept(t, release, current) })
 }
 
-func testReleasedFlagsAreKept(t *testing.T, release testserver.Release) {
-	current := flags(t, buildCommand(t))
+func testReleasedFlagsAreKept(t *testing.T, release testserver.Release, current []string) {
 	order := strings.NewReplacer(`"first-then-rest"`, `"quorum-at-once"`, "[in-order]", "[quorum-at-once]")
 	for _, f := range flags(t, releasedCommand(t, release)) {
 		if f = order.Replace(f); !slices.Contains(current, f) {
@@ -59,11 +60,13 @@ func flags(t *testing.T, bin string, subcommand ...string) []string {
 // Scripts rely on exit codes and on the variables that the CLI reads and sets. Each script must
 // behave identically with the released and the current CLI.
 func TestReleasedExitCodesAndVariablesAreKept(t *testing.T) {
-	forEachRelease(t, testReleasedExitCodesAndVariablesAreKept)
+	forEachRelease(t, func(t *testing.T, release testserver.Release) {
+		testExitCodesAndVariables(t, releasedCommand(t, release))
+	})
+	t.Run("current", func(t *testing.T) { testExitCodesAndVariables(t, buildCommand(t)) })
 }
 
-func testReleasedExitCodesAndVariablesAreKept(t *testing.T, release testserver.Release) {
-	bins := []string{releasedCommand(t, release), buildCommand(t)}
+func testExitCodesAndVariables(t *testing.T, bin string) {
 	for _, c := range []struct{ name, script, want string }{
 		{"exit code of the child", `quorum run k -- sh -c 'exit 7'`, "exit 7"},
 		{"an unknown flag", `quorum run --no-such-flag k -- true`, "exit 64"},
@@ -83,14 +86,11 @@ func testReleasedExitCodesAndVariablesAreKept(t *testing.T, release testserver.R
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			for i, bin := range bins {
-				store := "file:" + filepath.Join(t.TempDir(), "locks")
-				out, code, stderr := shell(t, c.script, "PATH="+bin+":"+os.Getenv("PATH"),
-					"QUORUM_STORES="+store, "STORE="+store, "DEAF="+testserver.BlackholeAddr(t), longCallLimit)
-				if got := out + "exit " + strconv.Itoa(code); got != c.want {
-					t.Errorf("%s: %s\ngot:\n%s\nwant:\n%s\nstderr: %s",
-						[]string{"released", "current"}[i], c.script, got, c.want, stderr)
-				}
+			store := "file:" + filepath.Join(t.TempDir(), "locks")
+			out, code, stderr := shell(t, c.script, "PATH="+bin+":"+os.Getenv("PATH"),
+				"QUORUM_STORES="+store, "STORE="+store, "DEAF="+testserver.BlackholeAddr(t), longCallLimit)
+			if got := out + "exit " + strconv.Itoa(code); got != c.want {
+				t.Errorf("%s\ngot:\n%s\nwant:\n%s\nstderr: %s", c.script, got, c.want, stderr)
 			}
 		})
 	}

@@ -83,10 +83,17 @@ func sharingReleases(oldest testserver.Release) []testserver.Release {
 
 // sharedBackends returns the backends on which to test a release. Under `make soak`, those are all
 // that it has. Otherwise each database runs once: the database stores have one format, so MariaDB
-// covers its oldest release, and the others the latest.
+// covers its oldest release, and the others the latest. Older releases run on only one of the three
+// cluster stores.
 func sharedBackends(release testserver.Release) map[string]func(*testing.T) (first, second string) {
 	backends := maps.Clone(newStores)
 	if release.Before(testserver.FourthRelease) {
+		clusters := []string{"Kubernetes", "etcd", "Consul"}
+		for _, backend := range clusters {
+			if !slices.Contains(soak.OneOf(0, clusters...), backend) {
+				delete(backends, backend)
+			}
+		}
 		return backends
 	}
 	maps.Copy(backends, newDatabaseStores)

@@ -15,6 +15,7 @@ import (
 )
 
 //suite:unit skip (the etcd and Consul clients are slow to compile)
+//suite:integration first
 
 // TestTorture runs for the duration in QUORUM_TORTURE, with faults generated from
 // QUORUM_TORTURE_SEED. QUORUM_TORTURE_TTL lists one or more TTLs. An inconclusive run is repeated
