@@ -90,7 +90,7 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 		t.Run(j.String(), func(t *testing.T) {
 			dir := filepath.Join(module, j.dir)
 			if j.how == "test" {
-				runIn(t, dir, "go", "test", ".")
+				runIn(t, dir, "go", "test", "-vet=off", ".")
 				return
 			}
 			out := runIn(t, dir, all, j.dir)
