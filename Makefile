@@ -12,7 +12,7 @@ TIME ?= 30m
 SIM_TIME ?= 10m
 TTL ?= 3s
 
-.PHONY: help affected check rules cross test test-integration test-matrix soak race compare sim sim-replay sim-bugs sim-protocol exhaustive torture fuzz oldest frozen bench benchmarks servers clean
+.PHONY: help affected check rules cross test test-integration test-matrix soak race compare sim sim-replay sim-bugs sim-protocol exhaustive torture fuzz oldest minimums frozen bench benchmarks servers clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-18s%s\n", $$1, $$2 }'
@@ -86,6 +86,9 @@ fuzz: ## run every fuzz target for FUZZTIME (60s)
 
 oldest: ## vet the root module with the oldest supported Go version
 	GOTOOLCHAIN=go1.25.0 GOWORK=off go vet ./...
+
+minimums: ## test each module with its oldest supported clients; MODULES=mw/kubemw selects some
+	@scripts/minimums $(MODULES)
 
 frozen: ## record the internal symbols that released modules use; run it after a release
 	QUORUM_INTEGRATION=1 go test -count=1 -run '^TestUpdateFrozenList$$' ./internal/test/repocheck -update-frozen

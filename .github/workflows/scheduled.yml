@@ -20,6 +20,7 @@ jobs:
           - { name: versions, command: make test-matrix SEED=$GITHUB_RUN_ID }
           - { name: oldest, command: make oldest }
           - { name: 32-bit, command: make cross PACKAGES=github.com/quorumlock/quorum/... }
+          - { name: minimums, command: make minimums }
           - { name: searches, command: make exhaustive }
           - { name: simulation, command: make sim SIM_TIME=60m SEED=$GITHUB_RUN_ID }
           - { name: unit, command: make test HEAVY=1 SEED=$GITHUB_RUN_ID }
