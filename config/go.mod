@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
+	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
 	go.yaml.in/yaml/v3 v3.0.3
 )

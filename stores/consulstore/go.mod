@@ -4,7 +4,7 @@ go 1.26.7
 
 require (
 	github.com/hashicorp/consul/api v1.34.5
-	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
+	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
+	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
 	k8s.io/api v0.34.1
 	k8s.io/apimachinery v0.34.1
 	k8s.io/client-go v0.34.1

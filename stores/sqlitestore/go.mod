@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230084549-7b90136c0837
+	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
 	modernc.org/sqlite v1.62.0
 )
 
