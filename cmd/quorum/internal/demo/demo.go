@@ -22,7 +22,7 @@ func New() *cobra.Command {
 	var stores storeset.Flags
 	cmd := &cobra.Command{
 		Use:   "demo [flags]",
-		Short: "Watch workers contend for a lock while stores fail",
+		Short: "Show the guarantees step by step, or under random store failures",
 		Long: `Without flags, show a quorum, a store failure, a quarantine, a rollback and
 fencing on three in-memory stores, and check every result.
 
