@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
+	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
 	go.yaml.in/yaml/v3 v3.0.3
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
+	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20261230115758-b9eb205a0fa5
+require github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
 
 require github.com/go-sql-driver/mysql v1.11.0
 
