@@ -2,16 +2,11 @@ package etcdstore
 
 import (
 	"context"
-	"errors"
 	"reflect"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // This file routes the requests of a client with a password through [withSharedLogin]. An interceptor
@@ -84,28 +79,4 @@ func (p passwordLease) LeaseGrant(ctx context.Context, r *etcdserverpb.LeaseGran
 
 func (p passwordLease) LeaseTimeToLive(ctx context.Context, r *etcdserverpb.LeaseTimeToLiveRequest, options ...grpc.CallOption) (*etcdserverpb.LeaseTimeToLiveResponse, error) {
 	return withSharedLogin(ctx, p.logins, p.LeaseClient.LeaseTimeToLive, r, options)
-}
-
-// renewUnary renews a lease without a pooled stream. It retries once after any failure, and until ctx
-// is done after lost connections.
-func (s *Store) renewUnary(ctx context.Context, id clientv3.LeaseID) (alive bool, err error) {
-	for first := true; ; first = false {
-		ttl, err := withSharedLogin(ctx, &s.logins, s.keepAlive, id, []grpc.CallOption{grpc.WaitForReady(true)})
-		switch err = clientv3.ContextError(ctx, err); {
-		case err == nil:
-			return ttl > 0, nil
-		case ctx.Err() != nil, errors.Is(err, rpctypes.ErrNoLeader), !first && status.Code(err) != codes.Unavailable:
-			return false, err
-		case !first:
-			time.Sleep(minLeaderPause)
-		}
-	}
-}
-
-// keepAlive calls etcd's streaming method as a unary one. The server sees a stream with one request, but the
-// etcd client does not log in for it. Sharing a stream would instead serialize renewals; see keepAliveStream.
-func (s *Store) keepAlive(ctx context.Context, id clientv3.LeaseID, options ...grpc.CallOption) (ttl int64, err error) {
-	req, reply := &etcdserverpb.LeaseKeepAliveRequest{ID: int64(id)}, &etcdserverpb.LeaseKeepAliveResponse{}
-	err = s.client().ActiveConnection().Invoke(ctx, etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, req, reply, options...)
-	return reply.TTL, err
 }
