@@ -2,21 +2,36 @@ package etcdstore
 
 import (
 	"context"
+	"reflect"
+	"runtime"
+	"strings"
 	"sync"
-	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
 // The etcd client's stream interceptor logs in for every stream, and cannot be removed from the
-// application's client. This file opens streams directly, without interceptors. They still have the
-// connection's credentials, which include the auth token, and its stats handlers, but not its default
-// call options.
+// application's client. This file opens streams directly, if that skips nothing else. They still have the
+// connection's credentials, which include the auth token, and its stats handlers.
 
-// directPause is how long renewals use unary calls after a new direct stream has failed and a unary call has
-// succeeded. A proxy may require a header that the application's interceptors add.
-const directPause = time.Minute
+// allowsDirect reports whether the application has given conn neither stream interceptors nor default call
+// options. gRPC has no accessor for them. If it changes its fields, the result is false, which is always safe.
+func allowsDirect(conn *grpc.ClientConn) bool {
+	options := reflect.ValueOf(conn).Elem().FieldByName("dopts")
+	if options.Kind() != reflect.Struct {
+		return false
+	}
+	interceptor, defaults := options.FieldByName("streamInt"), options.FieldByName("callOptions")
+	if interceptor.Kind() != reflect.Func || defaults.Kind() != reflect.Slice {
+		return false
+	}
+	// gRPC replaces several interceptors with a function of its own.
+	name := runtime.FuncForPC(interceptor.Pointer()).Name()
+	onlyEtcds := strings.HasPrefix(name, reflect.TypeFor[clientv3.Client]().PkgPath()+".")
+	return onlyEtcds && defaults.Len() == 0
+}
 
 // directConn is a connection whose streams skip its interceptors.
 type directConn struct{ *grpc.ClientConn }

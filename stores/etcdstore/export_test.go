@@ -71,3 +71,9 @@ var EndpointAlias = endpointAlias
 
 // RenewLease renews an etcd lease.
 var RenewLease = (*Store).renewLease
+
+// RenewUnary renews an etcd lease without a stream.
+var RenewUnary = (*Store).renewUnary
+
+// Get reads keys.
+var Get = (*Store).get

@@ -43,21 +43,9 @@ func (s *Store) renewLease(ctx context.Context, id clientv3.LeaseID) error {
 // renewOnce renews a lease and reports whether it still exists. It prefers a pooled stream, because
 // opening one costs more than the renewal. If that fails, it falls back to a call that retries.
 func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool, err error) {
-	password := hasPassword(s.client())
-	direct := password && s.opened == nil // see direct.go
-	var conn grpc.ClientConnInterface = s.client().ActiveConnection()
-	if direct {
-		if failed := s.directFailed.Load(); failed != nil && time.Since(*failed) < directPause {
-			return s.renewUnary(ctx, id)
-		}
-		conn = directConn{s.client().ActiveConnection()}
-	}
 	stream := s.streams.take(s.client().Ctx(), s.reconnected.Load())
-	untested := direct && stream.rpc == nil
-	ttl, err := stream.renew(ctx, conn, id)
-	if err == nil && ttl <= 0 && untested { // a proxy may have routed the stream to another cluster
-		err = rpctypes.ErrLeaseNotFound
-	}
+	nextLogin := s.logins.upcoming()
+	ttl, err := stream.renew(ctx, s.openKeepAlive, id)
 	if err == nil {
 		s.streams.put(stream)
 		return ttl > 0, nil
@@ -66,19 +54,19 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 	if err = rpctypes.Error(err); errors.Is(err, rpctypes.ErrNoLeader) {
 		return false, err
 	}
-	if !errors.Is(context.Cause(ctx), errUnneeded) {
+	if !errors.Is(context.Cause(ctx), errUnneeded) && !errors.Is(err, errAnotherOpening) {
 		s.streams.discard() // the others may lead to the same failed member
 	}
 	if ctx.Err() != nil { // the etcd client would log the failure of another call
 		return false, ctx.Err()
 	}
-	if password {
-		mayNeedInterceptors := untested && !tokenRejected(err)
-		alive, err = s.renewUnary(ctx, id)
-		if now := time.Now(); alive && mayNeedInterceptors {
-			s.directFailed.Store(&now)
+	if hasPassword(s.client()) {
+		if tokenRejected(err) { // the etcd client would log the rejection of a unary call
+			if err := s.logins.await(ctx, nextLogin); err != nil {
+				return false, err
+			}
 		}
-		return alive, err
+		return s.renewUnary(ctx, id)
 	}
 	for try := 1; ctx.Err() == nil; try++ {
 		_, err := s.client().KeepAliveOnce(ctx, id)
@@ -116,10 +104,31 @@ func (s *Store) keepAlive(ctx context.Context, id clientv3.LeaseID, options ...g
 	return reply.TTL, err
 }
 
+type keepAliveRPC = etcdserverpb.Lease_LeaseKeepAliveClient
+
+var errAnotherOpening = errors.New("another keep-alive stream is being opened")
+
+// openKeepAlive opens a stream that ends with ctx. If it cannot avoid the etcd client's login, it opens one
+// at a time, so that a burst does not overload the server. It never waits for another's login, which may hang.
+func (s *Store) openKeepAlive(ctx context.Context) (keepAliveRPC, error) {
+	conn := s.client().ActiveConnection()
+	if logsIn := hasPassword(s.client()) && s.opened == nil; logsIn { // see keepToken
+		if allowsDirect(conn) {
+			return etcdserverpb.NewLeaseClient(directConn{conn}).LeaseKeepAlive(ctx)
+		}
+		locked := s.opening.TryLock()
+		if !locked {
+			return nil, errAnotherOpening
+		}
+		defer s.opening.Unlock()
+	}
+	return etcdserverpb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+}
+
 // keepAliveStream carries one renewal at a time. The server handles the requests of
 // a stream in order, and an expired lease blocks it for up to half a second.
 type keepAliveStream struct {
-	rpc       etcdserverpb.Lease_LeaseKeepAliveClient // nil before the first renewal
+	rpc       keepAliveRPC // nil before the first renewal
 	ctx       context.Context
 	cancel    context.CancelFunc
 	idle      *time.Timer // cancels the stream while it is pooled
@@ -128,11 +137,11 @@ type keepAliveStream struct {
 
 // renew returns the lease's TTL, which is not positive if it has expired. The stream
 // is unusable after an error.
-func (k *keepAliveStream) renew(ctx context.Context, conn grpc.ClientConnInterface, id clientv3.LeaseID) (ttl int64, err error) {
+func (k *keepAliveStream) renew(ctx context.Context, open sender[keepAliveRPC], id clientv3.LeaseID) (ttl int64, err error) {
 	stop := context.AfterFunc(ctx, k.cancel) // ends without blocking
 	defer stop()
 	if k.rpc == nil {
-		if k.rpc, err = etcdserverpb.NewLeaseClient(conn).LeaseKeepAlive(k.ctx); err != nil {
+		if k.rpc, err = open(k.ctx); err != nil {
 			return 0, err
 		}
 	}

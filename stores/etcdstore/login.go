@@ -24,8 +24,9 @@ const (
 // logins lets concurrent requests share one password check. The etcd client would log in for every
 // request whose auth token is rejected.
 type logins struct {
-	send func(context.Context) error // gives the client a new auth token
-	used atomic.Int64                // when the token was last obtained or used, in Unix nanoseconds
+	send  func(context.Context) error // gives the client a new auth token
+	used  atomic.Int64                // when the token was last obtained or used, in Unix nanoseconds
+	calls atomic.Int32                // of withSharedLogin, in progress
 
 	mu      sync.Mutex
 	next    *login // the login that will replace the current token; nil until it is needed
@@ -44,19 +45,23 @@ type login struct {
 // withSharedLogin sends a unary request. If the server rejects the auth token, and therefore has not executed
 // the request, it waits for a new token and sends the request again.
 func withSharedLogin[Q, R any](ctx context.Context, m *logins, send func(context.Context, Q, ...grpc.CallOption) (R, error), req Q, options []grpc.CallOption) (R, error) {
+	m.calls.Add(1)
+	defer m.calls.Add(-1)
 	for range sharedTries {
 		l := m.upcoming()
 		attempt, cancel := context.WithCancel(ctx)
 		var stale atomic.Bool
 		// gRPC calls this before the etcd client sees the error, so the client's login is never sent.
+		// The client logs that as a failure, which is not worthwhile if there is no login to share.
 		preempt := grpc.OnFinish(func(err error) {
-			if stale.Store(tokenRejected(err)); stale.Load() {
+			if stale.Store(tokenRejected(err)); stale.Load() && m.isShared(l) {
 				cancel()
 			}
 		})
 		reply, err := send(attempt, req, append([]grpc.CallOption{preempt}, options...)...)
 		cancel()
-		if err == nil || (!stale.Load() && !errors.Is(err, errPreviousUser)) {
+		needsToken := err != nil && (stale.Load() || errors.Is(err, errPreviousUser))
+		if wrongPassword := errors.Is(err, rpctypes.ErrAuthFailed); !needsToken || wrongPassword {
 			return reply, err
 		}
 		if err := m.await(ctx, l); err != nil {
@@ -64,6 +69,13 @@ func withSharedLogin[Q, R any](ctx context.Context, m *logins, send func(context
 		}
 	}
 	return send(ctx, req, options...)
+}
+
+// isShared reports whether a request other than the caller may need l, or has started it.
+func (m *logins) isShared(l *login) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.calls.Load() > 1 || len(l.attempts) > 0
 }
 
 // tokenRejected reports whether the etcd client would log in and repeat a request after err.

@@ -5,8 +5,10 @@ import (
 	"reflect"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 )
 
 // This file routes the requests of a client with a password through [withSharedLogin]. An interceptor
@@ -17,8 +19,17 @@ func hasPassword(c *clientv3.Client) bool { return c.Username != "" && c.Passwor
 // logIn gives the client a new auth token. The client has no method for that, but logs in before it
 // opens a stream. The stream ends with ctx.
 func (s *Store) logIn(ctx context.Context) error {
-	_, err := etcdserverpb.NewLeaseClient(s.client().ActiveConnection()).LeaseKeepAlive(ctx, grpc.WaitForReady(true))
+	stream, err := etcdserverpb.NewLeaseClient(s.client().ActiveConnection()).LeaseKeepAlive(ctx, grpc.WaitForReady(true))
+	if err == nil && !passedEtcdInterceptor(stream) {
+		_, err = s.client().Get(ctx, s.recordKey(), clientv3.WithSerializable()) // logs in if its token is rejected
+	}
 	return err
+}
+
+// passedEtcdInterceptor is false if grpc.WithStreamInterceptor has replaced the interceptor that logs in.
+func passedEtcdInterceptor(stream grpc.ClientStream) bool {
+	sent, _ := metadata.FromOutgoingContext(stream.Context())
+	return len(sent.Get(rpctypes.MetadataClientAPIVersionKey)) > 0
 }
 
 // kv returns the KV for one request. It never bypasses a wrapper that the application has installed, such

@@ -210,7 +210,7 @@ func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(etcdstore.RenewLease(s, t.Context(), lease.ID), second(c.Revoke(t.Context(), lease.ID))); err != nil {
+	if err := errors.Join(second(etcdstore.RenewUnary(s, t.Context(), lease.ID)), second(c.Revoke(t.Context(), lease.ID))); err != nil {
 		t.Fatal(err)
 	}
 	if err := etcdstore.RenewLease(s, t.Context(), lease.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
