@@ -15,13 +15,6 @@ import (
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
-// streamInterceptorOptions are the ways in which an application installs a stream interceptor. The second
-// replaces the interceptor with which the etcd client logs in.
-var streamInterceptorOptions = map[string]func(grpc.StreamClientInterceptor) grpc.DialOption{
-	"chained":   func(i grpc.StreamClientInterceptor) grpc.DialOption { return grpc.WithChainStreamInterceptor(i) },
-	"replacing": grpc.WithStreamInterceptor,
-}
-
 // renewalCounter counts the keep-alive messages that an application's interceptors see.
 type renewalCounter struct{ streamed, unary atomic.Int32 }
 
@@ -68,21 +61,17 @@ func (p passwordServer) renewer(t *testing.T, options ...grpc.DialOption) func(i
 func TestInterceptorsSeeEveryRenewalWithFewLogins(t *testing.T) {
 	t.Parallel()
 	server := newPasswordServer(t)
-	for name, install := range streamInterceptorOptions {
-		t.Run(name, func(t *testing.T) {
-			var seen renewalCounter
-			renew := server.renewer(t, install(seen.onStream), countCalls(etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, &seen.unary))
-			if err := renew(0); err != nil || seen.streamed.Swap(0) != 1 {
-				t.Errorf("a single renewal = %v, and did not pass the stream interceptor once", err)
-			}
-			server.burst(t, "renewals", fewLogins, renew)
-			if n := seen.streamed.Load() + seen.unary.Load(); n != burstSize {
-				t.Errorf("the interceptors saw %d of %d renewals", n, burstSize)
-			}
-			server.setPassword(t, password)
-			server.burst(t, "renewals with an expired token", fewLogins, renew)
-		})
+	var seen renewalCounter
+	renew := server.renewer(t, grpc.WithChainStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, &seen.unary))
+	if err := renew(0); err != nil || seen.streamed.Swap(0) != 1 {
+		t.Errorf("a single renewal = %v, and did not pass the stream interceptor once", err)
 	}
+	server.burst(t, "renewals", fewLogins, renew)
+	if n := seen.streamed.Load() + seen.unary.Load(); n != burstSize {
+		t.Errorf("the interceptors saw %d of %d renewals", n, burstSize)
+	}
+	server.setPassword(t, password)
+	server.burst(t, "renewals with an expired token", fewLogins, renew)
 }
 
 func TestDefaultCallOptionsApplyToRenewals(t *testing.T) {
@@ -146,5 +135,56 @@ func TestRenewalsContinueWhileTheOpeningOfAStreamHangs(t *testing.T) {
 	close(resume)
 	if err := errors.Join(<-first, renew(0)); err != nil || opened.Load() != 2 {
 		t.Errorf("later renewals = %v after %d openings, want a second stream", err, opened.Load())
+	}
+}
+
+// Streams cost no login once etcd's interceptor is replaced, and cannot provide a shared one.
+func TestReplacedInterceptorKeepsAllStreamsAndTheClientsLogins(t *testing.T) {
+	t.Parallel()
+	var seen renewalCounter
+	var attempts atomic.Int32
+	server := newPasswordServer(t)
+	c := workerClient(t, server.Addr, grpc.WithStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts))
+	s := store(t, c)
+	lease, err := c.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	renew := func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
+	if err := renew(0); err != nil {
+		t.Fatal(err)
+	}
+	server.burst(t, "renewals", 0, renew)
+	if n := seen.streamed.Load(); n != burstSize+1 {
+		t.Errorf("the interceptor saw %d of %d renewals", n, burstSize+1)
+	}
+	server.setPassword(t, password)
+	before := server.Logins()
+	attempts.Store(0)
+	server.burst(t, "reads", burstSize, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
+	if canceled := int(attempts.Load()) - (server.Logins() - before); canceled > 0 {
+		t.Errorf("the store canceled %d logins", canceled)
+	}
+}
+
+func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
+	t.Parallel()
+	var logins atomic.Int32
+	server := newPasswordServer(t)
+	c := workerClient(t, server.Addr, countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &logins))
+	s := store(t, c)
+	lease, err := c.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		logins.Store(0)
+		if _, err := etcdstore.Get(s, t.Context(), "quorum/k"); err != nil {
+			t.Fatal(err)
+		}
+		if err := etcdstore.RenewLease(s, t.Context(), lease.ID); err != nil || logins.Load() > 1 {
+			t.Errorf("renewal = %v after %d logins for one expired token", err, logins.Load())
+		}
+		server.setPassword(t, password)
 	}
 }

@@ -44,7 +44,9 @@ func (s *Store) renewLease(ctx context.Context, id clientv3.LeaseID) error {
 // opening one costs more than the renewal. If that fails, it falls back to a call that retries.
 func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool, err error) {
 	stream := s.streams.take(s.client().Ctx(), s.reconnected.Load())
-	nextLogin := s.logins.upcoming()
+	if stream.rpc == nil {
+		stream.nextLogin = s.logins.upcoming()
+	}
 	ttl, err := stream.renew(ctx, s.openKeepAlive, id)
 	if err == nil {
 		s.streams.put(stream)
@@ -60,9 +62,10 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 	if ctx.Err() != nil { // the etcd client would log the failure of another call
 		return false, ctx.Err()
 	}
-	if hasPassword(s.client()) {
-		if tokenRejected(err) { // the etcd client would log the rejection of a unary call
-			if err := s.logins.await(ctx, nextLogin); err != nil {
+	if s.sharesLogins() {
+		hadCurrentToken := stream.nextLogin == s.logins.upcoming()
+		if hadCurrentToken && tokenRejected(err) { // the etcd client would log the rejection of a unary call
+			if err := s.logins.await(ctx, stream.nextLogin); err != nil {
 				return false, err
 			}
 		}
@@ -112,17 +115,17 @@ var errAnotherOpening = errors.New("another keep-alive stream is being opened")
 // at a time, so that a burst does not overload the server. It never waits for another's login, which may hang.
 func (s *Store) openKeepAlive(ctx context.Context) (keepAliveRPC, error) {
 	conn := s.client().ActiveConnection()
-	if logsIn := hasPassword(s.client()) && s.opened == nil; logsIn { // see keepToken
-		if allowsDirect(conn) {
-			return etcdserverpb.NewLeaseClient(directConn{conn}).LeaseKeepAlive(ctx)
-		}
-		locked := s.opening.TryLock()
-		if !locked {
-			return nil, errAnotherOpening
-		}
-		defer s.opening.Unlock()
+	switch {
+	case !s.sharesLogins(), s.opened != nil: // see keepToken
+		return etcdserverpb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+	case allowsDirect(conn):
+		return etcdserverpb.NewLeaseClient(directConn{conn}).LeaseKeepAlive(ctx)
 	}
-	return etcdserverpb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+	if locked := s.opening.TryLock(); !locked {
+		return nil, errAnotherOpening
+	}
+	defer s.opening.Unlock()
+	return s.openWithLogin(ctx)
 }
 
 // keepAliveStream carries one renewal at a time. The server handles the requests of
@@ -133,6 +136,7 @@ type keepAliveStream struct {
 	cancel    context.CancelFunc
 	idle      *time.Timer // cancels the stream while it is pooled
 	connected int64       // the value of Store.reconnected at creation
+	nextLogin *login      // replaces the auth token with which the stream was opened
 }
 
 // renew returns the lease's TTL, which is not positive if it has expired. The stream

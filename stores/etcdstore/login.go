@@ -28,6 +28,8 @@ type logins struct {
 	used  atomic.Int64                // when the token was last obtained or used, in Unix nanoseconds
 	calls atomic.Int32                // of withSharedLogin, in progress
 
+	unavailable atomic.Bool // send has turned out to have no effect
+
 	mu      sync.Mutex
 	next    *login // the login that will replace the current token; nil until it is needed
 	closed  bool
@@ -50,16 +52,23 @@ func withSharedLogin[Q, R any](ctx context.Context, m *logins, send func(context
 	for range sharedTries {
 		l := m.upcoming()
 		attempt, cancel := context.WithCancel(ctx)
-		var stale atomic.Bool
+		var stale, wasStale atomic.Bool
 		// gRPC calls this before the etcd client sees the error, so the client's login is never sent.
 		// The client logs that as a failure, which is not worthwhile if there is no login to share.
 		preempt := grpc.OnFinish(func(err error) {
-			if stale.Store(tokenRejected(err)); stale.Load() && m.isShared(l) {
-				cancel()
+			stale.Store(tokenRejected(err))
+			if stale.Load() {
+				wasStale.Store(true)
+				if m.isShared(l) {
+					cancel()
+				}
 			}
 		})
 		reply, err := send(attempt, req, append([]grpc.CallOption{preempt}, options...)...)
 		cancel()
+		if clientLoggedIn := err == nil && wasStale.Load(); clientLoggedIn {
+			m.finish(l, nil)
+		}
 		needsToken := err != nil && (stale.Load() || errors.Is(err, errPreviousUser))
 		if wrongPassword := errors.Is(err, rpctypes.ErrAuthFailed); !needsToken || wrongPassword {
 			return reply, err
@@ -75,7 +84,7 @@ func withSharedLogin[Q, R any](ctx context.Context, m *logins, send func(context
 func (m *logins) isShared(l *login) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.calls.Load() > 1 || len(l.attempts) > 0
+	return !m.unavailable.Load() && (m.calls.Load() > 1 || len(l.attempts) > 0)
 }
 
 // tokenRejected reports whether the etcd client would log in and repeat a request after err.

@@ -14,29 +14,35 @@ import (
 // This file routes the requests of a client with a password through [withSharedLogin]. An interceptor
 // cannot do that, because none can be added to the application's client.
 
-func hasPassword(c *clientv3.Client) bool { return c.Username != "" && c.Password != "" }
+func (s *Store) sharesLogins() bool {
+	c := s.client()
+	return c.Username != "" && c.Password != "" && !s.logins.unavailable.Load()
+}
 
 // logIn gives the client a new auth token. The client has no method for that, but logs in before it
 // opens a stream. The stream ends with ctx.
 func (s *Store) logIn(ctx context.Context) error {
-	stream, err := etcdserverpb.NewLeaseClient(s.client().ActiveConnection()).LeaseKeepAlive(ctx, grpc.WaitForReady(true))
-	if err == nil && !passedEtcdInterceptor(stream) {
-		_, err = s.client().Get(ctx, s.recordKey(), clientv3.WithSerializable()) // logs in if its token is rejected
-	}
+	_, err := s.openWithLogin(ctx, grpc.WaitForReady(true))
 	return err
 }
 
-// passedEtcdInterceptor is false if grpc.WithStreamInterceptor has replaced the interceptor that logs in.
-func passedEtcdInterceptor(stream grpc.ClientStream) bool {
+// openWithLogin opens a keep-alive stream through the client's interceptors. If the header that etcd's own
+// interceptor adds is missing, the application has replaced it, and the store leaves all logins to the client.
+func (s *Store) openWithLogin(ctx context.Context, options ...grpc.CallOption) (keepAliveRPC, error) {
+	stream, err := etcdserverpb.NewLeaseClient(s.client().ActiveConnection()).LeaseKeepAlive(ctx, options...)
+	if err != nil {
+		return nil, err
+	}
 	sent, _ := metadata.FromOutgoingContext(stream.Context())
-	return len(sent.Get(rpctypes.MetadataClientAPIVersionKey)) > 0
+	s.logins.unavailable.Store(len(sent.Get(rpctypes.MetadataClientAPIVersionKey)) == 0)
+	return stream, nil
 }
 
 // kv returns the KV for one request. It never bypasses a wrapper that the application has installed, such
 // as a namespace.
 func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
 	c := s.client()
-	if !hasPassword(c) {
+	if !s.sharesLogins() {
 		return c.KV, nil
 	}
 	if known := s.plainKV.Load(); known != nil && known.original == c.KV {
@@ -56,7 +62,7 @@ type plainKV struct{ original, replacement clientv3.KV }
 // lessor is like kv for Grant and TimeToLive, which start nothing that must be closed.
 func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {
 	c := s.client()
-	if !hasPassword(c) {
+	if !s.sharesLogins() {
 		return c.Lease, nil
 	}
 	lessor := clientv3.NewLeaseFromLeaseClient(passwordLease{clientv3.RetryLeaseClient(c), &s.logins}, c, 0)
