@@ -19,23 +19,39 @@ const (
 	pauseMin    = 2 * time.Millisecond // between two polls of a silent store
 	ageTrust    = 4                    // the factor by which holderAge may exceed the hold that the waiter has observed
 	missHalving = 2                    // how many times each missed turn halves the pause of the first waiter
+	paceSample  = 3                    // the grants that a writer observes before it predicts its turn from them
 )
 
 // queuePace measures how fast the queue of a silent store advances.
 type queuePace struct {
 	known   bool
+	readers bool          // the waiter is a reader, or has seen readers hold the key
 	missed  uint32        // turns that went to another client
 	counter int64         // the key's counter in the last response
 	movedAt clock.Instant // when the queue was last seen to advance
 	step    time.Duration // how long it then had taken for each waiter
+	grants  int64         // in all observed advances
+	took    time.Duration // the total duration of those advances
 }
 
 // advance records that the key has been granted a number of times since the waiter had the given rank.
 func (p *queuePace) advance(now clock.Instant, grants int64, rank int) {
-	p.movedAt, p.step = now, now.Sub(p.movedAt)/time.Duration(grants)
+	took := now.Sub(p.movedAt)
+	p.movedAt, p.step = now, took/time.Duration(grants)
+	p.grants, p.took = p.grants+grants, p.took+took
 	if grants > int64(rank) {
 		p.missed++
 	}
+}
+
+// perWriter returns the pause for each writer ahead. It is much shorter while the key is not held. The steps
+// may then consist of waiting for late polls, and a longer pause would make the next polls later still.
+func (p *queuePace) perWriter(held bool) time.Duration {
+	step := min(p.step, p.took/time.Duration(p.grants))
+	if held {
+		return step * 2 / 3
+	}
+	return step / 4
 }
 
 // paceQueue records a rejection at the place p, which still has its previous rank. It returns the longest
@@ -46,15 +62,21 @@ func (l *Lease) paceQueue(now clock.Instant, p *queuePlace, a Response) time.Dur
 		*pace = queuePace{}
 		return KeepMax
 	}
-	perWaiter := max(l.observeHold(now, p, a)/2, l.roundTrip(), pauseMin)
-	pause := min(perWaiter, KeepMax) * time.Duration(1+a.Rank)
+	pace.readers = pace.readers || l.cfg.Request.Mode == Shared || a.Readers > 0
+	shortest := max(l.roundTrip(), pauseMin)
+	asFirst := max(l.observeHold(now, p, a)/2, shortest)
+	perWaiter := asFirst
+	if predictable := pace.grants >= paceSample && !pace.readers; predictable {
+		perWaiter = max(pace.perWriter(a.Left > l.claim()), shortest)
+	}
+	pause := asFirst + min(perWaiter, KeepMax)*time.Duration(a.Rank)
 	// Adjacent readers get their turn together, so a reader's rank matters only once it has seen others take turns.
 	mayShareTurn := l.cfg.Request.Mode == Shared && (pace.step == 0 || pace.missed > 0)
 	if a.Rank > 0 && !mayShareTurn {
 		return pause
 	}
 	withinTurn := l.claim() * 3 / 4
-	return min(pause, max(perWaiter>>(missHalving*pace.missed), withinTurn))
+	return min(pause, max(asFirst>>(missHalving*pace.missed), withinTurn))
 }
 
 // observeHold updates the pace of p, and returns the expected duration of a hold.

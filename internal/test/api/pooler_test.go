@@ -182,6 +182,28 @@ func TestBusyLockBehindAPoolerIsRarelyUnused(t *testing.T) {
 	})
 }
 
+func TestLongQueueBehindAPoolerTakesFewRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const processes, callsEach, limit = 32, 5, 12
+		server := newPoolerServer()
+		var requests atomic.Int64
+		var jobs sync.WaitGroup
+		for range processes {
+			locks, link := server.connect(t, true)
+			jobs.Go(func() {
+				for range callsEach {
+					timedLock()(t, locks, 20*time.Millisecond)
+				}
+				requests.Add(int64(len(link.Log(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRelease)))))
+			})
+		}
+		jobs.Wait()
+		if perCall := float64(requests.Load()) / (processes * callsEach); perCall > limit {
+			t.Errorf("a call took %.1f requests, want at most %d", perCall, limit)
+		}
+	})
+}
+
 func TestAdviceAboutAPoolerIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &pooledStore{Store: newPoolerServer().store}
