@@ -63,13 +63,19 @@ func (l *Lease) paceQueue(now clock.Instant, p *queuePlace, a Response) time.Dur
 		return KeepMax
 	}
 	pace.readers = pace.readers || l.cfg.Request.Mode == Shared || a.Readers > 0
+	held := a.Left > l.claim()
+	mayFollowReaders := pace.readers || (!pace.known && !held)
 	shortest := max(l.roundTrip(), pauseMin)
 	asFirst := max(l.observeHold(now, p, a)/2, shortest)
 	perWaiter := asFirst
 	if predictable := pace.grants >= paceSample && !pace.readers; predictable {
-		perWaiter = max(pace.perWriter(a.Left > l.claim()), shortest)
+		perWaiter = max(pace.perWriter(held), shortest)
 	}
 	pause := asFirst + min(perWaiter, KeepMax)*time.Duration(a.Rank)
+	if mayFollowReaders { // the rank counts each reader, although all of them may share one turn
+		waited := pace.took + now.Sub(pace.movedAt)
+		pause = min(pause, max(2*asFirst, waited/2))
+	}
 	// Adjacent readers get their turn together, so a reader's rank matters only once it has seen others take turns.
 	mayShareTurn := l.cfg.Request.Mode == Shared && (pace.step == 0 || pace.missed > 0)
 	if a.Rank > 0 && !mayShareTurn {
