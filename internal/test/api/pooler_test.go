@@ -182,6 +182,50 @@ func TestBusyLockBehindAPoolerIsRarelyUnused(t *testing.T) {
 	})
 }
 
+func TestLongQueueBehindAPoolerTakesFewRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const processes, callsEach, limit = 32, 5, 12
+		server := newPoolerServer()
+		var requests atomic.Int64
+		var jobs sync.WaitGroup
+		for range processes {
+			locks, link := server.connect(t, true)
+			jobs.Go(func() {
+				for range callsEach {
+					timedLock()(t, locks, 20*time.Millisecond)
+				}
+				requests.Add(int64(len(link.Log(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRelease)))))
+			})
+		}
+		jobs.Wait()
+		if perCall := float64(requests.Load()) / (processes * callsEach); perCall > limit {
+			t.Errorf("a call took %.1f requests, want at most %d", perCall, limit)
+		}
+	})
+}
+
+// Readers share a turn, so the waiters behind them must not pause as if each had its own.
+func TestManyReadersBehindAPoolerDoNotSlowTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const readers, rounds, hold = 31, 20, 10 * time.Millisecond
+		var done atomic.Bool
+		took := newPoolerServer().runPooled(t, 1+readers, func(i int, locks *quorum.Locker) {
+			if i == 0 {
+				for range rounds {
+					timedLock()(t, locks, hold)
+				}
+				done.Store(true)
+			}
+			for !done.Load() {
+				timedLock(quorum.Shared())(t, locks, hold)
+			}
+		})
+		if round := took / rounds; round > 8*hold {
+			t.Errorf("one turn each for the writer and the readers took %v, want at most %v", round, 8*hold)
+		}
+	})
+}
+
 func TestAdviceAboutAPoolerIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &pooledStore{Store: newPoolerServer().store}
