@@ -23,6 +23,8 @@ const (
 	// maxPolls limits the polls that a client has scheduled. Otherwise each acquisition would queue
 	// behind the waiters for hundreds of keys.
 	maxPolls = 8
+	// A waiter for a single slot watches at most that slot, the count lock and the turnstile.
+	oneSlotWatches = 3
 )
 
 // watcher derives notifications from the versions of a lock that this client sees, whether it
@@ -78,8 +80,12 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		interval := w.interval(local, watched, shortest)
 		next := polled.Add(interval)
+		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
+		wave := batching.Origin{InWave: polled.IsZero(), RoundTrip: local.origin.RoundTrip}
 		if beat := sharedPoll(watched); local.origin.Caller != nil && interval >= beat {
-			next = s.created.Add(next.Sub(s.created).Round(beat)) // polls share a request only if they coincide
+			next = s.nearestBeat(next, beat, local)
+			// Waiting for the other polls only shifts the beat, so it pays at any distance.
+			wave = batching.Origin{InWave: watched > oneSlotWatches, RoundTrip: batching.Distant}
 		}
 		timer.Reset(time.Until(next))
 		select {
@@ -89,7 +95,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r, w, polled.IsZero())
+		snap, err := s.pollOnce(ctx, r, w, wave)
 		if err != nil {
 			return err
 		}
@@ -106,13 +112,21 @@ func sharedPoll(watched int) time.Duration {
 	return step * time.Duration(1+watched/keysPerStep)
 }
 
+// nearestBeat rounds the time of a poll, because polls share a request only if they coincide. The keys for
+// which a caller queues alternate with its others, so that it notices simultaneous releases twice as soon.
+func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.Time {
+	first := s.created
+	if local.origin.MaySkipQueue {
+		first = first.Add(beat / 2)
+	}
+	return first.Add(t.Sub(first).Round(beat))
+}
+
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, first bool) (snap *snapshot, err error) {
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, wave batching.Origin) (snap *snapshot, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
 		offer := func() bool { return w.offerIfFree(local) }
-		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
-		wave := batching.Origin{InWave: first, RoundTrip: local.origin.RoundTrip}
 		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, origin: wave, offer: offer})
 	}
 	select {
