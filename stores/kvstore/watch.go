@@ -168,7 +168,8 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		}
 		return min(time.Duration(i+1)*max(min(pace, queue[i].Claim/2), shortest), longestPoll)
 	}
-	if local.wait == quorum.WaitWatch || local.origin.MaySkipQueue {
+	skipsQueue := local.origin.MaySkipQueue && !local.origin.IsAbandoned() // a watch outlasts its waiter
+	if local.wait == quorum.WaitWatch || skipsQueue {
 		return max(min(pace, longestUnqueued), shortest)
 	}
 	return longestPoll
