@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+	github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 	github.com/robfig/cron/v3 v3.0.1
 )

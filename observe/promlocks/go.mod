@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+	github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+	github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 	k8s.io/api v0.34.1
 	k8s.io/apimachinery v0.34.1
 	k8s.io/client-go v0.34.1

@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+require github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 
 require github.com/go-sql-driver/mysql v1.11.0
 

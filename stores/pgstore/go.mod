@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+	github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 	golang.org/x/sync v0.22.0
 )
 

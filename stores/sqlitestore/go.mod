@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230121357-dfea26d9bbf3
+	github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
 	modernc.org/sqlite v1.62.0
 )
 
