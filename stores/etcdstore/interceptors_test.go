@@ -46,8 +46,8 @@ func countCalls(name string, calls *atomic.Int32) grpc.DialOption {
 	})
 }
 
-// renewer returns a function that renews one lease through a supplied client.
-func (p passwordServer) renewer(t *testing.T, options ...grpc.DialOption) func(int) error {
+// renewer returns a store with a supplied client, and a function that renews one lease through it.
+func (p passwordServer) renewer(t *testing.T, options ...grpc.DialOption) (*etcdstore.Store, func(int) error) {
 	t.Helper()
 	c := workerClient(t, p.Addr, options...)
 	s := store(t, c)
@@ -55,14 +55,14 @@ func (p passwordServer) renewer(t *testing.T, options ...grpc.DialOption) func(i
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
+	return s, func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
 }
 
 func TestInterceptorsSeeEveryRenewalWithFewLogins(t *testing.T) {
 	t.Parallel()
 	server := newPasswordServer(t)
 	var seen renewalCounter
-	renew := server.renewer(t, grpc.WithChainStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, &seen.unary))
+	_, renew := server.renewer(t, grpc.WithChainStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, &seen.unary))
 	if err := renew(0); err != nil || seen.streamed.Swap(0) != 1 {
 		t.Errorf("a single renewal = %v, and did not pass the stream interceptor once", err)
 	}
@@ -77,7 +77,7 @@ func TestInterceptorsSeeEveryRenewalWithFewLogins(t *testing.T) {
 func TestDefaultCallOptionsApplyToRenewals(t *testing.T) {
 	t.Parallel()
 	var signer keepAliveSigner
-	renew := newPasswordServer(t).renewer(t, grpc.WithDefaultCallOptions(grpc.PerRPCCredentials(&signer)))
+	_, renew := newPasswordServer(t).renewer(t, grpc.WithDefaultCallOptions(grpc.PerRPCCredentials(&signer)))
 	if err := renew(0); err != nil || !signer.signed.Load() {
 		t.Errorf("renewal = %v, signed = %v; want it to carry the credentials of the call option", err, signer.signed.Load())
 	}
@@ -101,7 +101,8 @@ func TestSingleRequestWithExpiredTokenCancelsNoLogin(t *testing.T) {
 	server, count := newPasswordServer(t), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts)
 	s := store(t, workerClient(t, server.Addr, count))
 	read := func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) }
-	for name, call := range map[string]func(int) error{"renewal": server.renewer(t, count), "read": read} {
+	_, renew := server.renewer(t, count)
+	for name, call := range map[string]func(int) error{"renewal": renew, "read": read} {
 		for _, current := range []string{"another", password} {
 			server.setPassword(t, current)
 			attempts.Store(0)
@@ -128,7 +129,7 @@ func TestRenewalsContinueWhileTheOpeningOfAStreamHangs(t *testing.T) {
 		return nil, context.DeadlineExceeded
 	}
 	server := newPasswordServer(t)
-	renew := server.renewer(t, grpc.WithChainStreamInterceptor(hangOnce))
+	_, renew := server.renewer(t, grpc.WithChainStreamInterceptor(hangOnce))
 	go func() { first <- renew(0) }() // ends once resume is closed, or with the test
 	<-hanging
 	server.burst(t, "renewals", 0, renew)
@@ -144,13 +145,7 @@ func TestReplacedInterceptorKeepsAllStreamsAndTheClientsLogins(t *testing.T) {
 	var seen renewalCounter
 	var attempts atomic.Int32
 	server := newPasswordServer(t)
-	c := workerClient(t, server.Addr, grpc.WithStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts))
-	s := store(t, c)
-	lease, err := c.Grant(t.Context(), 600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	renew := func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
+	s, renew := server.renewer(t, grpc.WithStreamInterceptor(seen.onStream), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts))
 	if err := renew(0); err != nil {
 		t.Fatal(err)
 	}
@@ -171,18 +166,13 @@ func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
 	t.Parallel()
 	var logins atomic.Int32
 	server := newPasswordServer(t)
-	c := workerClient(t, server.Addr, countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &logins))
-	s := store(t, c)
-	lease, err := c.Grant(t.Context(), 600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s, renew := server.renewer(t, countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &logins))
 	for range 2 {
 		logins.Store(0)
 		if _, err := etcdstore.Get(s, t.Context(), "quorum/k"); err != nil {
 			t.Fatal(err)
 		}
-		if err := etcdstore.RenewLease(s, t.Context(), lease.ID); err != nil || logins.Load() > 1 {
+		if err := renew(0); err != nil || logins.Load() > 1 {
 			t.Errorf("renewal = %v after %d logins for one expired token", err, logins.Load())
 		}
 		server.setPassword(t, password)
