@@ -118,7 +118,7 @@ func (s *Store) openKeepAlive(ctx context.Context) (keepAliveRPC, error) {
 	switch {
 	case !s.sharesLogins(), s.opened != nil: // see keepToken
 		return etcdserverpb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
-	case allowsDirect(conn):
+	case s.direct():
 		return etcdserverpb.NewLeaseClient(directConn{conn}).LeaseKeepAlive(ctx)
 	}
 	if locked := s.opening.TryLock(); !locked {
