@@ -50,34 +50,55 @@ func withSharedLogin[Q, R any](ctx context.Context, m *logins, send func(context
 	m.calls.Add(1)
 	defer m.calls.Add(-1)
 	for range sharedTries {
-		l := m.upcoming()
-		attempt, cancel := context.WithCancel(ctx)
-		var stale, wasStale atomic.Bool
-		// gRPC calls this before the etcd client sees the error, so the client's login is never sent.
-		// The client logs that as a failure, which is not worthwhile if there is no login to share.
-		preempt := grpc.OnFinish(func(err error) {
-			stale.Store(tokenRejected(err))
-			if stale.Load() {
-				wasStale.Store(true)
-				if m.isShared(l) {
-					cancel()
-				}
-			}
-		})
-		reply, err := send(attempt, req, append([]grpc.CallOption{preempt}, options...)...)
-		cancel()
-		if clientLoggedIn := err == nil && wasStale.Load(); clientLoggedIn {
-			m.finish(l, nil)
-		}
-		needsToken := err != nil && (stale.Load() || errors.Is(err, errPreviousUser))
-		if wrongPassword := errors.Is(err, rpctypes.ErrAuthFailed); !needsToken || wrongPassword {
+		t := &try{logins: m, next: m.upcoming()}
+		reply, err := sendOnce(ctx, t, send, req, options)
+		if !t.needsToken(err) {
 			return reply, err
 		}
-		if err := m.await(ctx, l); err != nil {
+		if err := m.await(ctx, t.next); err != nil {
 			return reply, err
 		}
 	}
 	return send(ctx, req, options...)
+}
+
+// try is one call of the etcd client, which may log in and send the request several times.
+type try struct {
+	logins     *logins
+	next       *login // replaces the auth token with which the call starts
+	cancel     context.CancelFunc
+	rejections atomic.Int32 // of the auth token
+	stale      atomic.Bool  // the last response was such a rejection
+}
+
+func sendOnce[Q, R any](ctx context.Context, t *try, send func(context.Context, Q, ...grpc.CallOption) (R, error), req Q, options []grpc.CallOption) (R, error) {
+	ctx, t.cancel = context.WithCancel(ctx)
+	defer t.cancel()
+	reply, err := send(ctx, req, append([]grpc.CallOption{grpc.OnFinish(t.onResponse)}, options...)...)
+	if clientLoggedIn := err == nil && t.rejections.Load() > 0; clientLoggedIn {
+		t.logins.finish(t.next, nil)
+	}
+	return reply, err
+}
+
+// onResponse runs before the etcd client sees err, so it can keep the client's login from being sent.
+// The client logs that as a failure, which is not worthwhile if there is no login to share.
+func (t *try) onResponse(err error) {
+	t.stale.Store(tokenRejected(err))
+	if t.stale.Load() {
+		t.rejections.Add(1)
+		if t.logins.isShared(t.next) {
+			t.cancel()
+		}
+	}
+}
+
+// needsToken reports whether a call that returned err should be repeated with a new auth token.
+func (t *try) needsToken(err error) bool {
+	if err == nil || errors.Is(err, rpctypes.ErrAuthFailed) {
+		return false
+	}
+	return t.stale.Load() || errors.Is(err, errPreviousUser)
 }
 
 // isShared reports whether a request other than the caller may need l, or has started it.
