@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
@@ -160,6 +161,23 @@ func TestReplacedInterceptorKeepsAllStreamsAndTheClientsLogins(t *testing.T) {
 	if canceled := int(attempts.Load()) - (server.Logins() - before); canceled > 0 {
 		t.Errorf("the store canceled %d logins", canceled)
 	}
+}
+
+// The store takes such an interceptor for a replacement of etcd's, and leaves all logins to the client.
+func TestInterceptorThatOverwritesMetadataSurvivesExpiredToken(t *testing.T) {
+	t.Parallel()
+	overwrite := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		return next(metadata.NewOutgoingContext(ctx, metadata.Pairs("tenant", "a")), desc, cc, method, opts...)
+	}
+	server := newPasswordServer(t)
+	s, renew := server.renewer(t, grpc.WithChainStreamInterceptor(overwrite))
+	if err := renew(0); err != nil {
+		t.Fatal(err)
+	}
+	server.setPassword(t, password)
+	server.burst(t, "renewals", burstSize, renew)
+	server.setPassword(t, password)
+	server.burst(t, "reads", burstSize, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
 }
 
 func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
