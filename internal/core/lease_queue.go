@@ -44,6 +44,7 @@ const (
 	keepRoundTrips     = 4                      // minimum lifetime of an entry, in round trips
 	aheadCheck         = time.Second            // interval at which a waiter checks that those ahead of it are alive
 	loneTurnRoundTrips = 2                      // round trips without a quorum of turns after which a notification is presumed lost
+	rankMax            = 1 << 20                // pauses are multiples of the rank, and must not overflow
 )
 
 // roundTrip returns the smoothed round trip, 0 if it is unknown.
@@ -383,6 +384,7 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 	if w.ticketAhead == 0 && l.q.entry.ticket > 0 {
 		w.ticketAhead = l.q.entry.ticket - ticketTime(c.sent)
 	}
+	a.Rank = min(max(a.Rank, 0), rankMax)
 	status := classify(c, a, l.q.members[i].queued, woken)
 	l.testEntry(now, i, status, a)
 	switch status {

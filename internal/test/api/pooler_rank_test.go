@@ -22,7 +22,8 @@ type fixedRankStore struct {
 
 func (s fixedRankStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
 	grant, err := s.pooledStore.Acquire(ctx, r)
-	if refused, ok := errors.AsType[*quorum.RefusedError](err); ok {
+	var refused *quorum.RefusedError
+	if errors.As(err, &refused) {
 		refused.Rank = s.rank
 	}
 	return grant, err
