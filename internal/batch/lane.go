@@ -216,7 +216,7 @@ func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call
 			l.fastest = took
 		}
 		if l.awaitsReaction(f) {
-			l.delay(gatherTime)
+			l.delay(GatherTime)
 		}
 		ended := func(other *laneFlight[Q, R]) bool { return other == f }
 		l.active, l.doubled = slices.DeleteFunc(l.active, ended), slices.DeleteFunc(l.doubled, ended)

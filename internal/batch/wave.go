@@ -18,7 +18,7 @@ type Wave struct {
 }
 
 // waveLimit ends a wave that lacks a key, for example because its lease is parked.
-const waveLimit = 10 * gatherTime
+const waveLimit = 10 * GatherTime
 
 // NewWave returns a wave that is complete once each of the keys has arrived.
 func NewWave(keys ...string) *Wave {

@@ -152,7 +152,7 @@ func (s *scheduler) await(j *job) (*turn, error) {
 		defer s.dispatchAfter(due).Stop()
 	}
 	if j.read != nil {
-		j.read.origin.Wave.Arrive(j.read.key, func() { s.endWaveDelay(j) })
+		j.read.wave.Arrive(j.read.key, func() { s.endWaveDelay(j) })
 	}
 	select {
 	case <-j.admitted:
@@ -191,7 +191,7 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 	case waiting: // a waiter tries again if it times out
 		due = max(s.backoff.resume.Sub(now), 0)
 		if j.read != nil {
-			due = max(due, j.read.origin.WaveDelay())
+			due = max(due, j.read.delay)
 		}
 		j.ready = now.Add(due)
 	default: // the job keeps half of its time, so that the backoff does not fail it

@@ -23,8 +23,6 @@ const (
 	// maxPolls limits the polls that a client has scheduled. Otherwise each acquisition would queue
 	// behind the waiters for hundreds of keys.
 	maxPolls = 8
-	// A waiter for a single slot watches at most that slot, the count lock and the turnstile.
-	oneSlotWatches = 3
 )
 
 // watcher derives notifications from the versions of a lock that this client sees, whether it
@@ -72,6 +70,8 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var polled time.Time
+	var caller *batching.Caller
+	defer func() { s.movePoller(caller, nil) }()
 	for {
 		shortest := max(s.config.Poll, time.Duration(s.latency.Load()))
 		local, watched := s.waiter(r.Key)
@@ -80,12 +80,13 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		interval := w.interval(local, watched, shortest)
 		next := polled.Add(interval)
+		pollers := s.movePoller(caller, local.origin.Caller)
+		caller = local.origin.Caller
 		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
-		wave := batching.Origin{InWave: polled.IsZero(), RoundTrip: local.origin.RoundTrip}
-		if beat := sharedPoll(watched); local.origin.Caller != nil && interval >= beat {
+		gathers := polled.IsZero() && local.origin.RoundTrip >= batching.Distant
+		if beat := sharedPoll(watched); caller != nil && interval >= beat {
 			next = s.nearestBeat(next, beat, local)
-			// Waiting for the other polls only shifts the beat, so it pays at any distance.
-			wave = batching.Origin{InWave: watched > oneSlotWatches, RoundTrip: batching.Distant}
+			gathers = pollers > 1 // waiting for the others only shifts the beat, so it pays at any distance
 		}
 		timer.Reset(time.Until(next))
 		select {
@@ -95,7 +96,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r, w, wave)
+		snap, err := s.pollOnce(ctx, r, w, gathers)
 		if err != nil {
 			return err
 		}
@@ -104,6 +105,22 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		polled = time.Now()
 	}
+}
+
+// movePoller records that a watch polls for another caller, and returns how many watches poll for that one.
+// Either caller may be nil.
+func (s *Store) movePoller(from, to *batching.Caller) (pollers int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if to != nil {
+		s.pollers[to]++
+	}
+	if s.pollers[from] > 1 {
+		s.pollers[from]--
+	} else {
+		delete(s.pollers, from)
+	}
+	return s.pollers[to]
 }
 
 // sharedPoll returns the interval of polls that share a request: 50 ms, or longer for hundreds of keys.
@@ -123,11 +140,15 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 }
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
-// read can time out, so a busy client polls less often but keeps its watches.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, wave batching.Origin) (snap *snapshot, err error) {
+// read can time out, so a busy client polls less often but keeps its watches. If gathers is true, a
+// shared read waits for the caller's other requests.
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers bool) (snap *snapshot, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
-		offer := func() bool { return w.offerIfFree(local) }
-		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, origin: wave, offer: offer})
+		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
+		if gathers {
+			read.delay = batching.GatherTime
+		}
+		return s.readShared(ctx, local.origin.Caller, read)
 	}
 	select {
 	case s.polls <- struct{}{}:
