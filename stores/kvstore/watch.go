@@ -78,15 +78,15 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		if local.wait != quorum.WaitNone && !s.yieldOf(r.Key).forgotten() {
 			local.wait = quorum.WaitWatch // without an entry it gets no turn, and must notice a free lock itself
 		}
-		interval := w.interval(local, watched, shortest)
-		next := polled.Add(interval)
-		pollers := s.movePoller(caller, local.origin.Caller)
+		withOthers := s.movePoller(caller, local.origin.Caller) > 1 // a caller's only watch has nothing to share
 		caller = local.origin.Caller
+		interval := w.interval(local, watched, shortest, withOthers)
+		next := polled.Add(interval)
 		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
 		gathers := polled.IsZero() && local.origin.RoundTrip >= batching.Distant
-		if beat := sharedPoll(watched); caller != nil && interval >= beat {
+		if beat := sharedPoll(watched); withOthers && interval >= beat {
 			next = s.nearestBeat(next, beat, local)
-			gathers = pollers > 1 // waiting for the others only shifts the beat, so it pays at any distance
+			gathers = true // waiting for the others only shifts the beat, so it pays at any distance
 		}
 		timer.Reset(time.Until(next))
 		select {
@@ -170,7 +170,7 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gat
 // one. The first waiter polls at least twice per turn.
 //
 // Time in which the key is free hardly counts. Otherwise one late waiter would make all others late.
-func (w *watcher) interval(local waiter, watched int, shortest time.Duration) time.Duration {
+func (w *watcher) interval(local waiter, watched int, shortest time.Duration, withOthers bool) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.last == nil {
@@ -180,7 +180,7 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		return max(time.Duration(watched)*holderPoll, longestPoll)
 	}
 	pace, queue := max(w.seen/10, time.Since(w.changed)/100), w.last.lock.state.Queue
-	if local.origin.Caller != nil { // the length of its turns is no guide, because it includes waits for the connection
+	if withOthers { // the length of the caller's turns is no guide, because it includes waits for the connection
 		pace = min(pace, max(sharedPoll(watched), 2*shortest))
 	}
 	if i := slices.IndexFunc(queue, func(e model.Entry) bool { return e.Owner.ID == local.id }); i >= 0 {
