@@ -2,14 +2,12 @@ package kvstore
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
 )
@@ -194,42 +192,6 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration, wi
 		return max(min(pace, longestUnqueued), shortest)
 	}
 	return longestPoll
-}
-
-// waiter describes this client's last request that waits for a key.
-type waiter struct {
-	id     core.ID
-	wait   quorum.WaitKind
-	origin batching.Origin
-}
-
-// noteWaiter records which owner the key's watchers poll for. A watch may start after the request.
-func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
-	if r.Wait == quorum.WaitNone {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.waiters) >= maxCached+len(s.watchers) {
-		maps.DeleteFunc(s.waiters, func(key string, _ waiter) bool { return s.watchers[key] == nil })
-	}
-	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait, s.originOf(ctx, request.Acquire, r)}
-}
-
-// forgetWaiter records that the owner of a granted request no longer waits.
-func (s *Store) forgetWaiter(r *quorum.Request) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.waiters[r.Key].id == core.ID(r.Owner.ID) {
-		delete(s.waiters, r.Key)
-	}
-}
-
-// waiter returns the key's waiter, if there is one, and the number of watched keys.
-func (s *Store) waiter(key string) (_ waiter, watched int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.waiters[key], len(s.watchers)
 }
 
 func (w *watcher) start(e *entry) {
