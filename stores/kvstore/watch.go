@@ -2,14 +2,12 @@ package kvstore
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
 )
@@ -23,8 +21,6 @@ const (
 	// maxPolls limits the polls that a client has scheduled. Otherwise each acquisition would queue
 	// behind the waiters for hundreds of keys.
 	maxPolls = 8
-	// A waiter for a single slot watches at most that slot, the count lock and the turnstile.
-	oneSlotWatches = 3
 )
 
 // watcher derives notifications from the versions of a lock that this client sees, whether it
@@ -72,20 +68,23 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var polled time.Time
+	var caller *batching.Caller
+	defer func() { s.movePoller(caller, nil) }()
 	for {
 		shortest := max(s.config.Poll, time.Duration(s.latency.Load()))
 		local, watched := s.waiter(r.Key)
 		if local.wait != quorum.WaitNone && !s.yieldOf(r.Key).forgotten() {
 			local.wait = quorum.WaitWatch // without an entry it gets no turn, and must notice a free lock itself
 		}
-		interval := w.interval(local, watched, shortest)
+		withOthers := s.movePoller(caller, local.origin.Caller) > 1 // a caller's only watch has nothing to share
+		caller = local.origin.Caller
+		interval := w.interval(local, watched, shortest, withOthers)
 		next := polled.Add(interval)
 		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
-		wave := batching.Origin{InWave: polled.IsZero(), RoundTrip: local.origin.RoundTrip}
-		if beat := sharedPoll(watched); local.origin.Caller != nil && interval >= beat {
+		gathers := polled.IsZero() && local.origin.RoundTrip >= batching.Distant
+		if beat := sharedPoll(watched); withOthers && interval >= beat {
 			next = s.nearestBeat(next, beat, local)
-			// Waiting for the other polls only shifts the beat, so it pays at any distance.
-			wave = batching.Origin{InWave: watched > oneSlotWatches, RoundTrip: batching.Distant}
+			gathers = true // waiting for the others only shifts the beat, so it pays at any distance
 		}
 		timer.Reset(time.Until(next))
 		select {
@@ -95,7 +94,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r, w, wave)
+		snap, err := s.pollOnce(ctx, r, w, gathers)
 		if err != nil {
 			return err
 		}
@@ -104,6 +103,22 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		polled = time.Now()
 	}
+}
+
+// movePoller records that a watch polls for another caller, and returns how many watches poll for that one.
+// Either caller may be nil.
+func (s *Store) movePoller(from, to *batching.Caller) (pollers int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if to != nil {
+		s.pollers[to]++
+	}
+	if s.pollers[from] > 1 {
+		s.pollers[from]--
+	} else {
+		delete(s.pollers, from)
+	}
+	return s.pollers[to]
 }
 
 // sharedPoll returns the interval of polls that share a request: 50 ms, or longer for hundreds of keys.
@@ -123,11 +138,15 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 }
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
-// read can time out, so a busy client polls less often but keeps its watches.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, wave batching.Origin) (snap *snapshot, err error) {
+// read can time out, so a busy client polls less often but keeps its watches. If gathers is true, a
+// shared read waits for the caller's other requests.
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers bool) (snap *snapshot, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
-		offer := func() bool { return w.offerIfFree(local) }
-		return s.readShared(ctx, local.origin.Caller, &sharedRead{key: r.Key, limit: r.Limit, origin: wave, offer: offer})
+		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
+		if gathers {
+			read.delay = batching.GatherTime
+		}
+		return s.readShared(ctx, local.origin.Caller, read)
 	}
 	select {
 	case s.polls <- struct{}{}:
@@ -149,7 +168,7 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, wav
 // one. The first waiter polls at least twice per turn.
 //
 // Time in which the key is free hardly counts. Otherwise one late waiter would make all others late.
-func (w *watcher) interval(local waiter, watched int, shortest time.Duration) time.Duration {
+func (w *watcher) interval(local waiter, watched int, shortest time.Duration, withOthers bool) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.last == nil {
@@ -159,7 +178,7 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		return max(time.Duration(watched)*holderPoll, longestPoll)
 	}
 	pace, queue := max(w.seen/10, time.Since(w.changed)/100), w.last.lock.state.Queue
-	if local.origin.Caller != nil { // the length of its turns is no guide, because it includes waits for the connection
+	if withOthers { // the length of the caller's turns is no guide, because it includes waits for the connection
 		pace = min(pace, max(sharedPoll(watched), 2*shortest))
 	}
 	if i := slices.IndexFunc(queue, func(e model.Entry) bool { return e.Owner.ID == local.id }); i >= 0 {
@@ -173,42 +192,6 @@ func (w *watcher) interval(local waiter, watched int, shortest time.Duration) ti
 		return max(min(pace, longestUnqueued), shortest)
 	}
 	return longestPoll
-}
-
-// waiter describes this client's last request that waits for a key.
-type waiter struct {
-	id     core.ID
-	wait   quorum.WaitKind
-	origin batching.Origin
-}
-
-// noteWaiter records which owner the key's watchers poll for. A watch may start after the request.
-func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
-	if r.Wait == quorum.WaitNone {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.waiters) >= maxCached+len(s.watchers) {
-		maps.DeleteFunc(s.waiters, func(key string, _ waiter) bool { return s.watchers[key] == nil })
-	}
-	s.waiters[r.Key] = waiter{core.ID(r.Owner.ID), r.Wait, s.originOf(ctx, request.Acquire, r)}
-}
-
-// forgetWaiter records that the owner of a granted request no longer waits.
-func (s *Store) forgetWaiter(r *quorum.Request) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.waiters[r.Key].id == core.ID(r.Owner.ID) {
-		delete(s.waiters, r.Key)
-	}
-}
-
-// waiter returns the key's waiter, if there is one, and the number of watched keys.
-func (s *Store) waiter(key string) (_ waiter, watched int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.waiters[key], len(s.watchers)
 }
 
 func (w *watcher) start(e *entry) {
