@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20261230184743-e8324307f47d
+require github.com/quorumlock/quorum v0.0.0-20261230210522-ca13f7d60b0e
 
 require github.com/go-sql-driver/mysql v1.11.0
 
