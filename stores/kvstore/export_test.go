@@ -16,3 +16,10 @@ func (s *Store) Clean(ctx context.Context) error {
 
 // LockKey returns the driver's key for a lock.
 func LockKey(key string) string { return keyOf(lockPrefix, key) }
+
+// WaiterRecords returns the number of waiters that the store remembers for a key.
+func (s *Store) WaiterRecords(key string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.waiters[key])
+}
