@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// This file records which owner a key's watchers poll for. That is the last one to have sent a request,
-// or an earlier one if the last has stopped waiting.
+// This file records which owner a key's watchers poll for. That is the latest one that is known to wait,
+// or else the last to have sent a request. Other owners stop waiting without notice, so they are not kept.
 
 // waiter describes an owner's last request that waits for a key.
 type waiter struct {
@@ -20,9 +20,6 @@ type waiter struct {
 	wait   quorum.WaitKind
 	origin batching.Origin
 }
-
-// isKnownToWait is false for an owner that can give up without notice, whose record would never be removed.
-func (w waiter) isKnownToWait() bool { return w.origin.Abandoned != nil && !w.origin.IsAbandoned() }
 
 // noteWaiter records a request that waits. A watch may start after the request.
 func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
@@ -35,7 +32,7 @@ func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
 		maps.DeleteFunc(s.waiters, func(key string, _ []waiter) bool { return s.watchers[key] == nil })
 	}
 	latest := waiter{core.ID(r.Owner.ID), r.Wait, s.originOf(ctx, request.Acquire, r)}
-	others := slices.DeleteFunc(s.waiters[r.Key], func(w waiter) bool { return w.id == latest.id || !w.isKnownToWait() })
+	others := slices.DeleteFunc(s.waiters[r.Key], func(w waiter) bool { return w.id == latest.id || !w.origin.IsKnownToWait() })
 	s.waiters[r.Key] = append(others, latest)
 }
 
@@ -43,20 +40,21 @@ func (s *Store) noteWaiter(ctx context.Context, r *quorum.Request) {
 func (s *Store) forgetWaiter(r *quorum.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if others := slices.DeleteFunc(s.waiters[r.Key], func(w waiter) bool { return w.id == core.ID(r.Owner.ID) }); len(others) > 0 {
-		s.waiters[r.Key] = others
-	} else {
+	others := slices.DeleteFunc(s.waiters[r.Key], func(w waiter) bool { return w.id == core.ID(r.Owner.ID) })
+	if len(others) == 0 {
 		delete(s.waiters, r.Key)
+		return
 	}
+	s.waiters[r.Key] = others
 }
 
 // waiter returns the key's waiter, if there is one, and the number of watched keys.
 func (s *Store) waiter(key string) (w waiter, watched int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, w = range slices.Backward(s.waiters[key]) {
-		if !w.origin.IsAbandoned() {
-			break
+	for _, later := range s.waiters[key] {
+		if later.origin.IsKnownToWait() || !w.origin.IsKnownToWait() {
+			w = later
 		}
 	}
 	return w, len(s.watchers)
