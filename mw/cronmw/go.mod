@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230210522-ca13f7d60b0e
+	github.com/quorumlock/quorum v0.0.0-20261230212040-351e72a0b018
 	github.com/robfig/cron/v3 v3.0.1
 )

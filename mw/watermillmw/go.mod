@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/quorumlock/quorum v0.0.0-20261230210522-ca13f7d60b0e
+	github.com/quorumlock/quorum v0.0.0-20261230212040-351e72a0b018
 )
 
 require (

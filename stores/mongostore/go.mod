@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261230210522-ca13f7d60b0e
+	github.com/quorumlock/quorum v0.0.0-20261230212040-351e72a0b018
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 
