@@ -7,14 +7,24 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/kubestore"
 )
+
+// openObserver opens a store that reads a Lease only when the test calls it. A cleanup in the
+// background would start the countdown of a vote at an arbitrary time.
+func openObserver(t *testing.T, kubeconfig string) *kubestore.Store {
+	t.Helper()
+	s := open(t, kubeconfig)
+	s.StopCleanup(t.Context())
+	return s
+}
 
 // TestVoteExpiresByObserverClock checks that a vote expires for a client that has seen it
 // unchanged for its TTL, even if the clients' clocks differ by years.
 func TestVoteExpiresByObserverClock(t *testing.T) {
 	node := testserver.Leases(t)
 	kubeconfig := node.Kubeconfig(node.Admin)
-	holder, watcher, newcomer := open(t, kubeconfig), open(t, kubeconfig), open(t, kubeconfig)
+	holder, watcher, newcomer := openObserver(t, kubeconfig), openObserver(t, kubeconfig), openObserver(t, kubeconfig)
 	ofHolder, ofWatcher, ofNewcomer := newClocks(holder), newClocks(watcher), newClocks(newcomer)
 	ofHolder.Advance(20 * 365 * 24 * time.Hour)
 	ofNewcomer.wall = ofNewcomer.wall.Add(-365 * 24 * time.Hour)
@@ -46,7 +56,7 @@ func TestVoteExpiresByObserverClock(t *testing.T) {
 	pass(time.Millisecond)
 	left(watcher, maxTTL)
 	pass(maxTTL / 2)
-	delayed := open(t, kubeconfig)
+	delayed := openObserver(t, kubeconfig)
 	ofLate := newClocks(delayed)
 	left(delayed, maxTTL)
 	pass(maxTTL / 2)
@@ -68,7 +78,7 @@ func TestVoteExpiresByObserverClock(t *testing.T) {
 func TestQuarantineEndsByObserverClock(t *testing.T) {
 	node := testserver.Leases(t)
 	kubeconfig := node.Kubeconfig(node.Admin)
-	first, second := open(t, kubeconfig), open(t, kubeconfig)
+	first, second := openObserver(t, kubeconfig), openObserver(t, kubeconfig)
 	ofFirst := newClocks(first)
 	newClocks(second)
 	step := func(s quorum.HighWater) quorum.Step {
