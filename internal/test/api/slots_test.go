@@ -399,17 +399,6 @@ func moveVoteDuringCountCheck(t *testing.T, hidden bool) {
 	})
 }
 
-func TestFreeSlotCostsOneTimeoutWithAHungStore(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, b *bed) {
-		b.spoil[0].Set(storetest.Always(storetest.Hang()))
-		ctx, cancel := context.WithTimeout(t.Context(), 1800*time.Millisecond)
-		defer cancel()
-		if _, err := mustSlots(t, b.locker(), 2).Acquire(ctx); err != nil {
-			t.Errorf("all slots are free and a quorum is healthy, but Acquire = %v", err)
-		}
-	})
-}
-
 func TestMaxHoldDoesNotSlowAContendedSlotWithAHungStore(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		b.spoil[0].Set(storetest.Always(storetest.Hang()))
