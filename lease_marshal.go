@@ -77,7 +77,6 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 		h = handover.Lease{
 			Key: l.Key(), Owner: l.owner().Hex(), Attempt: q.Attempt(), Token: q.Token(),
 			Mode: core.Mode(l.mode), TTL: q.TTL(), Set: uint64(l.fingerprint()), LastWrite: l.lastWrite.Load(),
-			Settled: l.machine.RequestsSettled(now),
 		}
 		if h.Token > l.token {
 			h.Given = l.token
@@ -102,7 +101,7 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 // that TTL and Shared come from the lease. The original lease's MinHold is dropped.
 //
 // Pass the data to only one process. If two resume it, both hold the lock. A resumed lease can
-// outdate the data at any time, so call Marshal again for another transfer.
+// eventually outdate the data, so call Marshal again for another transfer.
 func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.op = "resume"
@@ -144,12 +143,9 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 		return nil, err
 	}
 	lease.recordWrite(h.LastWrite)
-	sameSet := b.fingerprint == Fingerprint(h.Set) // another set may group the stores differently
-	// An early raise of the votes outdates the data, which a caller without renewals may resume for each extension.
-	settled := h.Settled && sameSet && !s.noRenew
 	lease.d.Do(func(now clock.Instant) {
 		lease.mode, lease.token = Mode(h.Mode), h.Given
-		lease.machine.Resume(now, h.Attempt, h.Token, settled)
+		lease.machine.Resume(now, h.Attempt, h.Token)
 	})
 	if won, failure := lease.awaitDecision(ctx); !won {
 		return nil, failure

@@ -16,15 +16,13 @@ import (
 
 // Resume takes over a lease that another process gave up with Detach. As in a renewal, it sends
 // every store an Extend for exactly that owner and token. The lock is held once a quorum has
-// extended it, regardless of the other process's view. settled is that process's result of
-// [Lease.RequestsSettled], or false if it is unknown.
-func (l *Lease) Resume(now clock.Instant, attempt uint32, token int64, settled bool) {
+// extended it, regardless of the other process's view.
+func (l *Lease) Resume(now clock.Instant, attempt uint32, token int64) {
 	if l.stage != StageWaiting {
 		return
 	}
 	l.stage = StageResuming
 	l.q.resume(now, attempt, token, l.cfg.Request.TTL)
-	l.q.lateRequest = !settled
 	l.settle(now)
 }
 
@@ -68,13 +66,6 @@ func (l *Lease) Detach(now clock.Instant) {
 	l.settle(now)
 }
 
-// RequestsSettled reports whether none of the lease's requests for a new vote can still arrive. The process
-// that resumes it may then raise its votes without waiting; see Quorum.raise.
-func (l *Lease) RequestsSettled(now clock.Instant) bool {
-	inFlight := l.q.membersWhere(func(m *member) bool { return m.busy && m.call.verb == Acquire && m.call.kind != Repair })
-	return inFlight == 0 && !l.q.mayGrantLate(now)
-}
-
 // ChangingMode reports whether a mode change is in progress. The stores may then have votes from
 // different attempts of the owner.
 func (l *Lease) ChangingMode() bool { return l.requests != nil && len(l.requests.changes) > 0 }
@@ -110,6 +101,14 @@ func (q *Quorum) resume(now clock.Instant, attempt uint32, token int64, ttl time
 	for i := range q.members {
 		q.members[i].mayArriveLate = true
 	}
+	q.resumed, q.lateRequest = true, true
 	q.ExtendAs(now, attempt, token, ttl)
 	q.until = now // ExtendAs assumes that the lease is valid already
+}
+
+// joinsUnraised reports whether a resumed lease adds a vote in a store whose counter is ahead without raising
+// its other votes; see noteOvertaken. They keep their token, so the marshaled lease stays valid. A nested
+// set does not qualify, because it can admit a later holder whose token is below its highest counter.
+func (q *Quorum) joinsUnraised(now clock.Instant) bool {
+	return q.resumed && !q.cfg.Composite && q.mayGrantLate(now)
 }

@@ -52,13 +52,3 @@ func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
 		t.Errorf("the fields that earlier releases know: %v", err)
 	}
 }
-
-func TestChecksumsHoldForReleasesThatIgnoreSettled(t *testing.T) {
-	data, err := Encode(Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 7, LastWrite: 3, Settled: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if h, _, err := Decode(bytes.Replace(data, []byte("Settled"), []byte("Ignored"), 1)); err != nil || h.Settled {
-		t.Errorf("Decode = %+v, %v", h, err)
-	}
-}

@@ -21,68 +21,97 @@ func TestExtendAwaitsTheRequestForASpareVote(t *testing.T) {
 	})
 }
 
-// Attempts during the handover advance the counter of the spare store. The resumed lease may raise its votes
-// above that counter only if no request of the first process can still arrive.
-func TestResumedLeaseGetsItsSpareVoteUnlessARequestMayArrive(t *testing.T) {
-	for name, c := range map[string]struct {
-		fault storetest.Fault
-		votes int
-	}{
-		"refused":         {refuseConnection, 3},
-		"unknown outcome": {storetest.Fail(storetest.ErrSpoiled), 2},
-		"in flight":       {storetest.Hang(), 2},
+// advanceCounters makes attempts that fail, but advance the counter of each store where the lease has no vote.
+func advanceCounters(t *testing.T, l *quorum.Locker) {
+	for range 5 {
+		_, _ = l.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func TestResumedLeaseGetsItsSpareVoteFromAStoreWhoseCounterIsAhead(t *testing.T) {
+	for name, fault := range map[string]storetest.Fault{
+		"refused":         refuseConnection,
+		"unknown outcome": storetest.Fail(storetest.ErrSpoiled),
+		"in flight":       storetest.Hang(),
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(t *testing.T, b *bed) {
 				b.allowHandovers()
-				spare, other := b.queryOrder("k")[0], b.locker()
-				b.inject(storetest.Always(c.fault), spare)
+				ranked := b.queryOrder("k")
+				b.inject(storetest.Always(fault), ranked[0])
 				data, err := must(t, b.locker(), "k").Marshal()
 				if err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(2 * time.Second)
-				b.heal(spare)
-				for range 5 {
-					_, _ = other.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
-					time.Sleep(10 * time.Millisecond)
-				}
-				if _, err := b.locker().Resume(t.Context(), data); err != nil {
+				b.heal(ranked[0])
+				advanceCounters(t, b.locker())
+				lease, err := b.locker().Resume(t.Context(), data)
+				if err != nil {
 					t.Fatal(err)
 				}
-				if b.settle(); b.storesHolding("k") != c.votes {
-					t.Errorf("the lease has %d votes, want %d", b.storesHolding("k"), c.votes)
-				}
+				time.Sleep(200 * time.Millisecond)
+				b.checkSurvivesOutage(lease, ranked[1])
 			})
 		})
 	}
 }
 
-// The spare store's counter is ahead, and the process that resumes the lease first stops without saving new data.
-func TestDataCanBeResumedAgainAfterAResumeWithoutRenewal(t *testing.T) {
-	for _, slow := range []int{0, 1, 2} {
+// The spare store's counter is ahead, and each process that resumes the lease stops without saving new data.
+func TestSpareVoteDoesNotOutdateTheMarshaledLease(t *testing.T) {
+	for _, failing := range []int{0, 1, 2} {
 		inBubble(t, 3, func(t *testing.T, b *bed) {
 			b.allowHandovers()
-			first, other := must(t, b.locker(), "k"), b.locker()
+			first := must(t, b.locker(), "k")
 			data, err := first.Marshal()
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range 5 {
-				_, _ = other.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce))
-				time.Sleep(10 * time.Millisecond)
+			advanceCounters(t, b.locker())
+			resume := func() *quorum.Lease {
+				lease, err := b.locker().Resume(t.Context(), data)
+				if err != nil || lease.Token() != first.Token() {
+					t.Fatalf("Resume = token %d, %v, want token %d", lease.Token(), err, first.Token())
+				}
+				return lease
 			}
-			if _, err := b.locker().Resume(t.Context(), data, quorum.NoRenew()); err != nil {
+			for range 2 {
+				lease := resume()
+				time.Sleep(time.Minute)
+				if _, err := lease.Marshal(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			lease := resume()
+			time.Sleep(200 * time.Millisecond)
+			b.checkSurvivesOutage(lease, failing)
+		})
+	}
+}
+
+// Once no request of the first process can arrive, all votes get one token, so any quorum can confirm a transfer.
+func TestResumedLeaseCanBeTransferredAgainWithoutAnyOneStore(t *testing.T) {
+	for _, failing := range []int{0, 1, 2} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			b.allowHandovers()
+			data, err := must(t, b.locker(), "k").Marshal()
+			if err != nil {
 				t.Fatal(err)
 			}
-			b.settle()
-			b.inject(respondsAfter(20*time.Millisecond), slow)
+			advanceCounters(t, b.locker())
 			lease, err := b.locker().Resume(t.Context(), data)
-			if err != nil || lease.Token() != first.Token() {
-				t.Fatalf("Resume = token %d, %v, want token %d", lease.Token(), err, first.Token())
+			if err != nil {
+				t.Fatal(err)
 			}
-			b.settle()
-			b.checkSurvivesOutage(lease, (slow+1)%3)
+			time.Sleep(2 * time.Minute)
+			b.inject(storetest.Always(refuseConnection), failing)
+			if data, err = lease.Marshal(); err == nil {
+				_, err = b.locker().Resume(t.Context(), data)
+			}
+			if err != nil {
+				t.Errorf("transfer without store %d: %v", failing, err)
+			}
 		})
 	}
 }
