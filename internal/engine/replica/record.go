@@ -27,7 +27,7 @@ type record struct {
 	Check    emptyCheck `json:"empty_check,omitzero"`
 }
 
-// progress is valid only for the epoch with its Base.
+// progress is valid only for the epoch with its Base, but see [restoration.storedWait].
 type progress struct {
 	Base      int64     `json:"base"`
 	After     string    `json:"after,omitempty"`     // all keys up to this one have been copied
