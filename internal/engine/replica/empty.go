@@ -50,14 +50,3 @@ func (s *Set) checkEmpty(ctx context.Context, states survey) {
 		return err
 	})
 }
-
-// clearEmptyCheck removes the check of a store that has become complete, so that it is not applied
-// to a later quarantine.
-func (s *Set) clearEmptyCheck(ctx context.Context, i int, st state) {
-	if st.record.Check != (emptyCheck{}) {
-		_, _ = updateRecord(ctx, s.Stores[i], func(rec *record) error {
-			rec.Check = emptyCheck{}
-			return nil
-		})
-	}
-}

@@ -332,3 +332,37 @@ func TestOnceWorksAfterTheQuarantineOfANewSetThatLacksAStore(t *testing.T) {
 		within(t, "the first run", time.Since(start), time.Minute, time.Minute+10*time.Second)
 	})
 }
+
+// No client runs, so the command itself ends the quarantines, while the only store with the tick is away.
+func TestChangeWaitsOnceForTheLastCopyOfATick(t *testing.T) {
+	for name, returns := range map[string]bool{"the store returns": true, "the store is gone": false} {
+		t.Run(name, func(t *testing.T) {
+			inLossyBubble(t, 4, func(t *testing.T, b *bed) {
+				r, runs := rollout{b, threeStores, layout{stores: []int{1, 2, 3}}}, 0
+				job := func(context.Context, *quorum.Lease) error { runs++; return nil }
+				first := b.lockerFor(r.old)
+				b.disconnect(1)
+				if err := first.Once(t.Context(), "job", "1", job); err != nil {
+					t.Fatal(err)
+				}
+				_ = first.Close(t.Context())
+				b.heal(1)
+				r.advance(0, quorum.ChangeJoined)
+				b.memory[1].Restart(true)
+				b.memory[2].Restart(false)
+				b.disconnect(0)
+				if _, err := r.attempt(quorum.ChangeDone, time.Minute); !errors.Is(err, quorum.ErrNoQuorum) {
+					t.Errorf("Change = %v, want ErrNoQuorum", err)
+				}
+
+				if returns {
+					b.heal(0)
+				}
+				r.change(quorum.ChangeDone)
+				if err := b.lockerFor(r.new).Once(t.Context(), "job", "1", job); err != nil || returns && runs != 1 {
+					t.Errorf("Once = %v after %d runs of a recorded tick", err, runs)
+				}
+			})
+		})
+	}
+}
