@@ -285,6 +285,16 @@ func (l *Lease) fingerprint() Fingerprint {
 	return l.backend().fingerprint
 }
 
+// noticeChangeTo reads the stage if a lease was marshaled on the joint set while the Locker is still on the old
+// one. Resumed there, the lease would not know its votes in the added stores, and would not release them.
+func (l *Locker) noticeChangeTo(ctx context.Context, set Fingerprint) {
+	if c := l.change.Load(); c != nil && ctx != nil {
+		if r := c.route.Load(); r.target() == core.PositionOld && set == r.joint.fingerprint {
+			c.Refresh(ctx)
+		}
+	}
+}
+
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and
 // whether the lease can be resumed there. current is the Locker's set. Votes belong to an owner and
 // not to a set, so a quorum of any set of a change can confirm them. A lease of the old set may lack

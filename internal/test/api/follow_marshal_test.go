@@ -186,3 +186,26 @@ func TestMarshalOfALeaseOnTheOldSetSucceedsWithSlowStores(t *testing.T) {
 		})
 	}
 }
+
+func TestClientThatHasNotNoticedAChangeReleasesAllVotesOfAResumedLease(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, otherStores}
+		behind := r.client()
+		r.advance(0, quorum.ChangeJoining)
+		data, err := must(t, r.client(), "k").Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease, err := behind.Resume(t.Context(), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.client().TryAcquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}
