@@ -31,9 +31,8 @@ Use - for standard input.
 The result is inconclusive if a non-empty file has no readable lock events, or if a
 holder's log lacks the records that show whether it overlapped with the next holder.
 
-A quorum release by another user or machine is not logged. If one can explain the loss of
-a lease from quorum acquire, check assumes that it did, and says so on standard error.
-If the next token suggests that a store has lost data, the result is inconclusive instead.
+quorum acquire logs a quorum release by another user or machine at its next renewal.
+Such a lease counts until its last successful renewal.
 
 Exit codes:
   0    no violation

@@ -89,18 +89,21 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 // then close the session. The file of --log stays open until the process exits.
 func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileWatcher, error) {
 	options := r.lockerOptions()
+	var log *slog.Logger
 	if r.log != "" {
 		file, err := os.OpenFile(r.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 		if err != nil {
 			return nil, nil, exit.Usagef("--log: %v", err)
 		}
-		options = append(options, quorum.Log(slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))))
+		log = slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		options = append(options, quorum.Log(log))
 	}
 	r.stores.ttl = r.ttl
 	s, err := openSession(ctx, &r.stores, stderr, options...)
 	if err != nil {
 		return nil, nil, err
 	}
+	s.log = log
 	watcher, err := r.watchFiles(ctx, s)
 	if err != nil {
 		s.close(ctx)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/url"
 	"os"
 	"slices"
@@ -125,6 +126,7 @@ type session struct {
 	sets       *livesets.Client
 	options    []quorum.Option // of each set's Locker, except the call limits
 	reporter   *reporter
+	log        *slog.Logger   // of --log, or nil
 	background sync.WaitGroup // background queries made while the child process runs
 	closeLimit time.Duration
 	callLimit  time.Duration // 0 selects the default

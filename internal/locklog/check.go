@@ -93,9 +93,6 @@ func (l *Logs) Judge(skew time.Duration) *Verdict {
 				cmp.Compare(a.from.File, b.from.File), cmp.Compare(a.from.Line, b.from.Line))
 		})
 		v.Holdings += len(all)
-		for _, loss := range allowReleasesWithHandles(all) {
-			v.Notes = addNote(v.Notes, loss, assumedRelease)
-		}
 		v.checkLock(all, skew)
 	}
 	return v
@@ -110,7 +107,7 @@ func (s *span) holder() Holder {
 		Label: s.from.holder, Token: s.from.token, Shared: s.from.shared, From: s.from.Place, Since: time.Unix(0, s.from.at),
 		Last: last.Place, Until: time.Unix(0, s.certainUntil), Ended: last.message,
 	}
-	if reason := last.lossReason(); reason != "" {
+	if _, reason, lost := strings.Cut(last.errorText, " lost: "); lost {
 		h.Ended += ": " + reason
 	}
 	return h

@@ -38,6 +38,7 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		return line(3000, lost, 1, `,"error":"quorum: lease on \"k\" with token 1 lost: `+reason+`"`)
 	}
 	takenOver := loss(quorum.LostTakenOver.String())
+	elsewhere := line(3001, released, 1, `,"elsewhere":true`)
 	for _, c := range []struct {
 		name    string
 		log     string
@@ -69,17 +70,18 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"duplicate fencing token", line(0, got, 5, byA) + line(1000, released, 5, "") + line(2000, got, 5, byB+`,"owner":"x"`), "unique", 0, 0, 0, 2},
 		{"a lower token during another lease", line(0, got, 5, byA) + line(1000, got, 4, byB) + line(2000, renewed, 5, ""), "exclusion", 0, 0, 0, 2},
 		{"handed off", line(0, got, 5, byA) + line(1000, "lock handed over", 5, "") + line(990, got, 5, byB) + line(2000, renewed, 5, byB) + line(3000, released, 5, ""), "", 0, 0, 0, 1},
-		{"released with its handle", withHandle + line(1000, got, 2, byB) + takenOver, "", 0, 0, 1, 2},
-		{"released with its handle, before a reader", withHandle + line(1000, got, 2, byB+`,"mode":"shared"`) + loss(quorum.LostQuorum.String()+": no votes"), "", 0, 0, 1, 2},
+		{"released elsewhere", withHandle + line(1000, got, 2, byB) + takenOver + elsewhere, "", 0, 0, 0, 2},
+		{"released elsewhere, files in the wrong order", elsewhere + takenOver + line(1000, got, 2, byB) + withHandle, "", 0, 0, 0, 2},
+		{"released elsewhere, and then not renewed", withHandle + line(1000, got, 2, byB) + line(2000, "lock not renewed", 1, "") +
+			line(3000, "lock handed over", 1, "") + elsewhere, "", 0, 0, 0, 2},
+		{"released elsewhere, but renewed during another lease", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver + elsewhere,
+			"exclusion", 0, 0, 0, 2},
+		{"has a handle, but its vote was deleted", withHandle + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
+		{"has a handle, but its vote was deleted before a reader", withHandle + line(1000, got, 2, byB+`,"mode":"shared"`) +
+			loss(quorum.LostQuorum.String()+": no votes"), "sharing", 0, 0, 0, 2},
+		{"has a handle, but a store was wiped", withHandle + line(1000, got, 1<<26, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"has a handle, but was forced", withHandle + line(1000, got, 2, byB) + loss("forced by B"), "exclusion", 0, 0, 0, 2},
-		{"has a handle, but expired early", withHandle + line(1000, got+" that its last holder did not release", 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
-		{"has a handle, but was renewed", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver, "exclusion", 0, 0, 1, 2},
-		{"has a handle, but the counter was reset", withHandle + line(1000, got, 1, byB+`,"owner":"x"`) + takenOver, "exclusion", 0, 0, 0, 2},
-		{"has a handle, but a store has lost data", withHandle + line(1000, got, 1<<26, byB) + takenOver, "", 1, 0, 0, 2},
-		{"a reader has a handle, but expired early", strings.ReplaceAll(withHandle+line(500, got, 2, byB)+line(600, released, 2, "")+takenOver, "}", `,"mode":"shared"}`) +
-			line(1000, got+" that its last holder did not release", 3, byB), "sharing", 0, 0, 0, 3},
 		{"taken over without a handle", line(0, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
-		{"taken over after a handover", line(0, got, 1, byB) + line(1, "lock handed over", 1, "") + line(2, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"a reader overlaps a writer", line(0, got, 5, byA) + line(1000, got, 6, byB+`,"mode":"shared"`) + line(2000, released, 5, ""), "sharing", 0, 0, 0, 2},
 		{"readers", line(0, got, 5, byA+`,"mode":"shared"`) + line(1000, got, 5, byB+`,"mode":"shared","owner":"x"`) + line(2000, released, 5, `,"mode":"shared"`) +
 			line(3000, released, 5, `,"mode":"shared","owner":"x"`) + line(3001, got, 6, byB), "", 0, 0, 0, 3},

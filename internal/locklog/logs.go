@@ -62,12 +62,10 @@ const (
 	eventDemoted
 )
 
-const acquiredUnreleased = "lock acquired that its last holder did not release"
-
 // messages maps the messages that quorum.Log writes about held locks to their kinds. The texts
 // must match the logs of released versions.
 var messages = map[string]eventKind{
-	"lock acquired": eventAcquired, acquiredUnreleased: eventAcquired,
+	"lock acquired": eventAcquired, "lock acquired that its last holder did not release": eventAcquired,
 	"lock renewed": eventStillHeld, "lock renewed again": eventStillHeld, "lock not renewed": eventStillHeld, "lock expires soon": eventStillHeld,
 	"lock lost": eventEnded, "lock lost before its release": eventEnded, "lock released by Close": eventEnded, "lock released": eventEnded,
 	"lock released, but too few stores know": eventEnded, "lock handed over": eventHandedOff,
@@ -82,6 +80,7 @@ type event struct {
 	Place
 	kind        eventKind
 	shared      bool
+	elsewhere   bool // the line reports an earlier release by another process, which had the lease's handle
 	token       int64
 	at          int64 // Unix time in nanoseconds
 	requestedAt int64 // start time of an acquisition
@@ -96,31 +95,24 @@ func (m event) mayFollowExpiry() bool {
 	return m.errorText != "" || strings.HasPrefix(m.message, "lock lost")
 }
 
-// lossReason returns the reason and its details if the line reports a loss, and otherwise "".
-func (m event) lossReason() string {
-	_, reason, _ := strings.Cut(m.errorText, " lost: ")
-	return reason
-}
-
 // leaseLog collects the lines about one lease.
 type leaseLog struct {
 	events []event   // all events except those that only show that the lease was held
 	seen   *event    // the first line, if it is not the acquisition
 	alive  [2]*event // the last lines that show the lease held exclusively and shared; nil means its start
 	until  int64     // expiry unless renewed again; 0 if unknown
+
+	confirmed int64 // the last acquisition or successful renewal; 0 if unknown
 }
 
-func (l *Logs) note(at Place, text string) { l.notes = addNote(l.notes, at, text) }
-
-// addNote appends a note, or counts it if its file already has the same one.
-func addNote(notes []Note, at Place, text string) []Note {
-	for i := range notes {
-		if n := &notes[i]; n.File == at.File && n.Text == text {
+func (l *Logs) note(at Place, text string) {
+	for i := range l.notes {
+		if n := &l.notes[i]; n.File == at.File && n.Text == text {
 			n.More++
-			return notes
+			return
 		}
 	}
-	return append(notes, Note{at, text, 0})
+	l.notes = append(l.notes, Note{at, text, 0})
 }
 
 // add adds a line about a lock. left is how long the lock would be held without a renewal.
@@ -145,6 +137,9 @@ func (l *Logs) add(f *file, id leaseID, m event, left time.Duration) {
 	}
 	if m.kind == eventAcquired {
 		f.acquired++
+	}
+	if m.kind == eventAcquired || strings.HasPrefix(m.message, "lock renewed") {
+		lease.confirmed = max(lease.confirmed, m.at)
 	}
 	if m.kind != eventStillHeld {
 		lease.events = append(lease.events, m)
@@ -178,6 +173,11 @@ type span struct {
 
 // spans returns the intervals in which the lock was held.
 func (l *leaseLog) spans(key string) []span {
+	for i := range l.events {
+		if m := &l.events[i]; m.elsewhere && l.confirmed != 0 {
+			m.at = l.confirmed + 1 // the earliest time at which the release can have happened
+		}
+	}
 	slices.SortStableFunc(l.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	var all []span
 	begin := func(m event) { all = append(all, span{leaseLog: l, key: key, from: m}) }

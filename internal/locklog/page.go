@@ -85,7 +85,6 @@ func (l *Logs) around(key string, at int64) []span {
 		}
 	}
 	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.from.at, b.from.at) })
-	allowReleasesWithHandles(all)
 	i, _ := slices.BinarySearchFunc(all, at, func(s span, at int64) int { return cmp.Compare(s.from.at, at) })
 	return all[max(i-pageLeases, 0):min(i+pageLeases, len(all))]
 }

@@ -202,6 +202,7 @@ func (l *Logs) readObject(f *file, at Place, object map[string]any) bool {
 		return true
 	}
 	m := event{Place: at, kind: kind, message: l.intern(message), shared: fields["mode"] == "shared"}
+	m.elsewhere = kind == eventEnded && fields["elsewhere"] == true
 	var id leaseID
 	key, _ := fields["key"].(string)
 	id.key = l.intern(key)

@@ -1,0 +1,113 @@
+//go:build linux
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+// loggedHold is a lock on "key" from quorum acquire --log. Its TTL is so long that the renewer notices
+// nothing until the test contacts it.
+type loggedHold struct {
+	t                *testing.T
+	set, log, handle string
+	renewer          *os.Process
+}
+
+func acquireLogged(t *testing.T, set string, flags ...string) *loggedHold {
+	t.Helper()
+	h := &loggedHold{t: t, set: set, log: filepath.Join(t.TempDir(), "log")}
+	h.handle = acquire(t, set, append(flags, "--ttl=1m", "--log", h.log, "key")...)
+	h.renewer = holderOf(t, set, mustParseHandle(t, h.handle).last().key)
+	return h
+}
+
+// runSuccessor takes the lock and releases it.
+func (h *loggedHold) runSuccessor(flags ...string) {
+	h.t.Helper()
+	run(h.t, h.set, "release", acquire(h.t, h.set, append(flags, "--try", "--log", h.log, "key")...)).expect(0)
+}
+
+// check waits for the renewer to exit and checks the log.
+func (h *loggedHold) check() *running {
+	h.t.Helper()
+	awaitExit(h.t, h.renewer)
+	return run(h.t, "", "check", "--skew=0", h.log)
+}
+
+func TestReleaseFromElsewhereIsNotAnOverlap(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		flags, successor []string
+		notice           string // the subcommand that makes the renewer notice, or "" for a signal
+	}{
+		"noticed by held":     {notice: "held"},
+		"noticed by release":  {notice: "release"},
+		"noticed at its exit": {},
+		"shared":              {flags: []string{"--shared"}, notice: "held"},
+		"two keys":            {flags: []string{"--also=other"}, successor: []string{"--also=other"}, notice: "held"},
+		"slot":                {flags: []string{"--slots=1"}, successor: []string{"--slots=1"}, notice: "held"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := acquireLogged(t, stores(t), c.flags...)
+			runElsewhere(t, h.set, "release", h.handle).expect(0)
+			h.runSuccessor(c.successor...)
+			if c.notice != "" {
+				run(t, h.set, c.notice, h.handle).expect(exit.Lost)
+			} else if err := h.renewer.Signal(syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
+			h.check().expect(0)
+		})
+	}
+}
+
+// Redis reports to the successor that a deleted vote was released. Neither a late release from elsewhere
+// nor the renewer's own release may be taken for the cause.
+func TestDeletedVoteIsAnOverlap(t *testing.T) {
+	t.Parallel()
+	for _, notice := range []string{"held", "release"} {
+		t.Run("noticed by "+notice, func(t *testing.T) {
+			t.Parallel()
+			nodes, set := newRedisSet(t, 1)
+			h := acquireLogged(t, set)
+			if err := redisClient(t, nodes[0], "").Del(t.Context(), "{quorum}:vote:key").Err(); err != nil {
+				t.Fatal(err)
+			}
+			h.runSuccessor()
+			runElsewhere(t, set, "release", h.handle).expect(exit.Lost)
+			run(t, set, notice, h.handle).expect(exit.Lost)
+			h.check().expect(exit.Failed).output("two holders")
+		})
+	}
+}
+
+func TestWipedStoreIsAnOverlap(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 1)
+	h := acquireLogged(t, set)
+	configureRedis(t, nodes[0], "FLUSHALL")
+	run(t, set, "init", "--yes").expect(0)
+	h.runSuccessor()
+	run(t, set, "held", h.handle).expect(exit.Lost)
+	h.check().expect(exit.Failed).output("two holders")
+}
+
+func TestOnlyReleasedLeasesAreLoggedAsReleasedElsewhere(t *testing.T) {
+	t.Parallel()
+	h := acquireLogged(t, stores(t), "--also=other")
+	run(t, h.set, "force", "--yes", "key").expect(0)
+	run(t, h.set, "held", h.handle).expect(exit.Lost)
+	awaitExit(t, h.renewer)
+	if log := outputFile(h.log).String(); strings.Contains(log, "elsewhere") {
+		t.Errorf("a forced or abandoned lease was logged as released:\n%s", log)
+	}
+	run(t, h.set, "status", "other").expect(exit.Held)
+}
