@@ -70,25 +70,23 @@ func checkHandle(ctx context.Context, c *handleCommand) error {
 }
 
 // checkHeld returns nil if a quorum of the stores has the votes of a lease. It does not renew them.
+// Lookup confirms a holder without waiting for a slow store, but only Inspect shows whose votes are in doubt.
 func (s *session) checkHeld(ctx context.Context, lease marshaledLease) error {
-	isOwn := func(h quorum.Holder) bool { return h.Owner == lease.owner }
 	usage, lookupErr := s.Lookup(ctx, lease.key)
 	inDoubt := errors.Is(lookupErr, quorum.ErrNoQuorum) // possibly only about another owner
-	if (lookupErr != nil && !inDoubt) || slices.ContainsFunc(usage.Holders, isOwn) {
+	if (lookupErr != nil && !inDoubt) || slices.ContainsFunc(usage.Holders, lease.owns) {
 		return lookupErr
 	}
 	status, err := s.Inspect(writeprobe.Skip(ctx), lease.key)
 	if err != nil {
 		return err
 	}
-	hasVotes := slices.ContainsFunc(holderVotes(status), isOwn)
-	quorumResponded := status.Spare >= 0 || status.LocksOnly
-	if inDoubt && (hasVotes || !quorumResponded) {
+	if inDoubt && status.Spare < 0 && !status.LocksOnly { // no quorum has responded
 		return lookupErr
 	}
-	incomplete := slices.ContainsFunc(status.Stores, func(store quorum.StoreStatus) bool { return store.Err != nil })
-	if incomplete && hasVotes {
-		return s.explainUnknownHolder(ctx, lease.key)
+	incomplete := inDoubt || slices.ContainsFunc(status.Stores, func(store quorum.StoreStatus) bool { return store.Err != nil })
+	if incomplete && slices.ContainsFunc(holderVotes(status), lease.owns) {
+		return cmp.Or(lookupErr, fmt.Errorf("cannot tell who holds %q: %w", lease.key, quorum.ErrNoQuorum))
 	}
 	return &exit.Error{Code: exit.Lost, Err: fmt.Errorf("this handle no longer holds %q: the lock was already released, or it was lost through "+
 		"--max-hold, quorum force, an outage or the death of the renewing process; if it was lost, check whether the steps overlapped with another holder", lease.key)}
