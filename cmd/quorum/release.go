@@ -35,25 +35,25 @@ func releaseHandle(ctx context.Context, c *handleCommand) error {
 	if !errors.Is(err, errNoReply) {
 		return err
 	}
-	died := errors.Is(err, errRenewerDied)
-	reason := readReason(h)
-	if died || reason != nil {
+	switch reason := readReason(h); {
+	case errors.Is(err, errRenewerDied): // the leases last until they expire
 		removeSocket(socketPath(h))
-	}
-	if wasLost := reason != nil && !died; wasLost {
+		if err = releaseInStores(ctx, c, deadline); exit.Code(err) == exit.Lost {
+			return cmp.Or(reason, err)
+		}
+		return err
+	case reason != nil: // a lease was lost
+		removeSocket(socketPath(h))
 		if len(h.leases) > 1 {
 			_ = releaseInStores(ctx, c, time.Now()) // otherwise the other leases expire
 		}
 		return reason
+	default: // the renewer may be running elsewhere
+		if err = releaseInStores(ctx, c, deadline); exit.Code(err) == exit.Outage {
+			return &advisedError{err, "the lock may still be renewed, so repeat quorum release when quorum status shows that the stores are available"}
+		}
+		return err
 	}
-	err = releaseInStores(ctx, c, deadline)
-	switch code := exit.Code(err); {
-	case code == exit.Lost:
-		return cmp.Or(reason, err)
-	case code == exit.Outage && !died:
-		return &advisedError{err, "the lock may still be renewed, so repeat quorum release when quorum status shows that the stores are available"}
-	}
-	return err
 }
 
 // releaseInStores releases the leases without their renewer, which exits when its next renewal fails.
