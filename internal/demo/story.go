@@ -31,8 +31,8 @@ var scenes = []struct {
 }{
 	{"Quorum", "a lock needs the votes of a majority, here 2 of the 3 stores.", (*stage).takeTurns},
 	{"Failure", "locking continues while a majority of the stores is up.", (*stage).loseStore},
-	{"Quarantine", "a store that forgot its votes could help elect a second holder, " +
-		"so it may not vote until every vote that it forgot has expired.", (*stage).restartEmpty},
+	{"Quarantine", "a store that lost its votes could help elect a second holder, " +
+		"so it may not vote until every vote that it lost has expired.", (*stage).restartEmpty},
 	{"Rollback", "an attempt that gets too few votes gives them back.", (*stage).loseMajority},
 	{"Fencing", "each holder gets a higher token and sends it with its writes. " +
 		"The database rejects a token that is below the highest it has seen.", (*stage).pauseHolder},
