@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 // A quorum release by another user or machine has no access to the file of --log, and looks like a loss to
@@ -34,7 +33,7 @@ func (n *renewer) logReleasesElsewhere(ctx context.Context) {
 	var all sync.WaitGroup
 	for i, lease := range n.handle.leases {
 		all.Go(func() { // ends with ctx, unless the log is blocked
-			if n.hasTombstones(ctx, lease, limit/2) && ctx.Err() == nil { // a late response may show this process's own release
+			if n.handleSet.hasTombstones(ctx, lease, limit/2) && ctx.Err() == nil { // a late response may show this process's own release
 				n.session.log.Debug("lock released", "key", lease.key, "token", n.leases[i].Token(), "owner", lease.owner, "elsewhere", true)
 			}
 		})
@@ -44,46 +43,41 @@ func (n *renewer) logReleasesElsewhere(ctx context.Context) {
 }
 
 // hasTombstones reports whether a quorum of the stores has a tombstone for a lease. Fewer prove nothing,
-// because an acquisition can leave tombstones in the stores that it did not need. limit bounds each of two steps.
-//
-// A store shows a tombstone only by the way it rejects a request. Converting a vote that does not exist
-// changes nothing, and the result is "contended" with a tombstone and "not held" without.
-func (n *renewer) hasTombstones(ctx context.Context, lease marshaledLease, limit time.Duration) bool {
-	reading, cancel := context.WithTimeout(writeprobe.Skip(ctx), limit)
-	defer cancel()
-	status, err := n.session.Inspect(reading, lease.key)
-	if err != nil {
-		return false
+// because an acquisition can leave tombstones in the stores that it did not need. It waits only for the
+// stores on which the result depends, and for up to limit per call.
+func (s *storeSet) hasTombstones(ctx context.Context, lease marshaledLease, limit time.Duration) bool {
+	type response struct {
+		store    string
+		entombed bool
 	}
-	set := n.handleSet
-	request := quorum.Request{
-		Key: lease.key, Owner: lease.voter, Kind: quorum.KindConvert, Mode: quorum.ModeShared,
-		TTL: lease.ttl, MaxTTL: set.maxTTL, Set: lease.set, Limit: limit,
-	}
-	stores := set.store.Members()
-	outcomes := make(chan string, len(stores)) // the name of a store with a tombstone, or ""
+	request := quorum.Request{Key: lease.key, MaxTTL: s.maxTTL, Set: lease.set, Limit: limit}
+	stores := s.store.Members()
+	responses := make(chan response, len(stores))
 	for _, store := range stores {
-		lacksVote := slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool {
-			return s.Name == store.Name() && s.Err == nil && !slices.ContainsFunc(s.State.Holders, lease.owns)
-		})
-		go func() { // ends with ctx at the latest
-			if lacksVote && isContended(store.Acquire(ctx, request)) {
-				outcomes <- store.Name()
-			} else {
-				outcomes <- ""
-			}
-		}()
+		go func() { responses <- response{store.Name(), hasTombstone(ctx, store, request, lease)} }() // ends with ctx at the latest
 	}
-	entombed := map[string]bool{}
-	for range stores {
-		entombed[<-outcomes] = true
-		if set.isQuorum(func(store string) bool { return entombed[store] }) {
+	found, missing := map[string]bool{}, map[string]bool{}
+	for s.isQuorum(func(store string) bool { return !missing[store] }) {
+		if s.isQuorum(func(store string) bool { return found[store] }) {
 			return true
 		}
+		r := <-responses
+		found[r.store], missing[r.store] = r.entombed, !r.entombed
 	}
 	return false
 }
 
-func isContended(_ quorum.Grant, err error) bool {
+// hasTombstone queries one store, which shows a tombstone only by the way it rejects a request. Converting
+// a vote that does not exist changes nothing, and the result is "contended" with a tombstone and "not held" without.
+func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lease marshaledLease) bool {
+	inspector, ok := quorum.As[quorum.Inspector](store)
+	if !ok {
+		return false
+	}
+	if state, err := inspector.Inspect(ctx, r); err != nil || slices.ContainsFunc(state.Holders, lease.owns) {
+		return false // the conversion would extend a vote that exists
+	}
+	r.Owner, r.Kind, r.Mode, r.TTL = lease.voter, quorum.KindConvert, quorum.ModeShared, lease.ttl
+	_, err := store.Acquire(ctx, r)
 	return quorum.OutcomeOf(err) == quorum.OutcomeContended
 }
