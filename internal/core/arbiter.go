@@ -108,6 +108,21 @@ func (q *Quorum) oldHolder(now clock.Instant, i int, a Response) bool {
 	return a.Outcome == Contended && a.Left > 0 && age > q.cfg.CallLimit+max(10*q.hedgeAfter(i), hedgeNew)
 }
 
+// noteBlocker records what a rejection by store i shows about the vote that caused it. If the store's counter
+// has advanced since its previous rejection, the vote is in use, however old it looks; see checkPassedOver.
+func (q *Quorum) noteBlocker(now clock.Instant, i int, a Response) {
+	m := &q.members[i]
+	looksOld := q.oldHolder(now, i, a)
+	inUse := false
+	if looksOld && q.phase == PhaseAcquiring {
+		inUse = m.oldHolder && a.Token > m.token
+		m.token = a.Token
+	}
+	m.oldHolder = looksOld && !inUse
+	m.metTurn = looksOld && a.Label == "" && q.cfg.Request.Label != "" // where votes have no labels, a turn looks like one
+	m.longerTTL = a.Left-q.ttl > q.cfg.CallLimit+hedgeNew
+}
+
 // maxPadding is how much longer than its TTL a new vote may last, because its store rounds the TTL
 // up or allows for the uncertainty of its clock.
 const maxPadding = 3 * time.Second
