@@ -95,6 +95,28 @@ func (q *Quorum) verdict() (verdict, int) {
 	return verdictOpen, -1
 }
 
+// arbiterGrace is how long a single attempt waits for an earlier store before it accepts a later one's verdict against it.
+const arbiterGrace = 50 * time.Millisecond
+
+// awaitEarlierArbiter keeps a single attempt from losing to a concurrent one only because an earlier store is
+// slightly late. If that store has voted for the attempt, the contender gives up too, and nobody wins.
+func (q *Quorum) awaitEarlierArbiter(now clock.Instant) {
+	until := q.start.Add(arbiterGrace)
+	if !q.single || !q.arbitrated() || now >= until {
+		return
+	}
+	said, by := q.verdict()
+	if said != verdictTheirs || !q.members[by].concurrent {
+		return
+	}
+	earlier := q.identity.Ranking.before(by) & q.awaited() &^ q.unhealthy
+	for i := range q.members {
+		if m := &q.members[i]; earlier.Has(i) && m.slow && !m.distant {
+			m.slow, m.hedgeAt = false, until
+		}
+	}
+}
+
 // oldHolder reports whether store i rejected the request because of a vote that is too old to
 // belong to an attempt in progress. Such a store does not arbitrate, because a vote left by a
 // crashed client would make every contender lose. The age is estimated on the assumption that
