@@ -285,6 +285,18 @@ func (l *Lease) fingerprint() Fingerprint {
 	return l.backend().fingerprint
 }
 
+// catchUpWith reads the stage if a lease was marshaled on the new set before the Locker has moved there. The
+// lease may have no votes in the old stores, which still serve the joint set and would deny that it is held.
+func (l *Locker) catchUpWith(ctx context.Context, set Fingerprint) {
+	c := l.change.Load()
+	if c == nil || !c.Active() || requireContext(ctx) != nil {
+		return
+	}
+	if r := c.route.Load(); set == r.new.fingerprint && r.target() != core.PositionNew {
+		c.Refresh(ctx)
+	}
+}
+
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and
 // whether the lease can be resumed there. current is the Locker's set. Votes belong to an owner and
 // not to a set, so a quorum of any set of a change can confirm them. A lease of the old set may lack
