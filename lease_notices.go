@@ -363,7 +363,7 @@ func (l *Lease) lostError(why LossReason) *LostError {
 		}
 	}
 	if e.Reason == LostExpired || e.Reason == LostQuorum {
-		e.Err = l.whyNotRenewed()
+		e.Err = l.whyNotRenewed(e.Reason)
 	}
 	return e
 }
@@ -388,7 +388,7 @@ func (e unreleasedLoss) Error() string { return e.loss.Error() + "; releasing it
 func (e unreleasedLoss) Unwrap() []error { return []error{e.loss, e.release} }
 
 // whyNotRenewed returns why a lease could not be renewed.
-func (l *Lease) whyNotRenewed() error {
+func (l *Lease) whyNotRenewed(why LossReason) error {
 	e := l.votesError("extend", ErrNoQuorum)
 	e.Key = "" // the LostError includes the key
 	var renewed core.Mask
@@ -401,7 +401,7 @@ func (l *Lease) whyNotRenewed() error {
 		}
 	}
 	switch {
-	case l.settings.noRenew:
+	case l.settings.noRenew && why == LostExpired:
 		return errNoRenewal
 	case l.backend().set.shape.Rule.Met(renewed):
 		return errProcessPaused

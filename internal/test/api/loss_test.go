@@ -103,6 +103,17 @@ func TestLostErrorIncludesRenewalFailure(t *testing.T) {
 	}
 }
 
+func TestLossOfVotesIsNotBlamedOnNoRenew(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		lease := must(t, b.locker(), "k", quorum.NoRenew())
+		time.Sleep(time.Second)
+		b.wipe("k", 0, 1, 2)
+		if err := lease.Extend(t.Context(), 10*time.Second); !strings.Contains(fmt.Sprint(err), "not held") {
+			t.Errorf("Extend = %v, want the responses of the stores", err)
+		}
+	})
+}
+
 func TestMaxHold(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		l := b.locker(quorum.TTL(time.Second), quorum.MaxHold(5*time.Second))
