@@ -118,7 +118,7 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 
 // accept applies Heartbeat and MaxHold to OnNewLeader, and lets observers see a loss that they cause.
 // The lease stays provisional, so that the callback does not shorten the term.
-func (e *candidacy) accept(_ context.Context, lease *Lease) {
+func (e *candidacy) accept(lease *Lease) {
 	s := e.call.settings
 	if limited := s.heartbeat > 0 || s.maxHold > 0; s.onLeader == nil || !limited {
 		return

@@ -36,7 +36,7 @@ type Candidate[L any] struct {
 	Acquire func(ctx context.Context, onHolder func(label string)) (L, error)
 	// Accept starts the limits on holding a lease. It is called before the candidate calls or waits for
 	// OnLeader, so that a stuck callback cannot keep the lock.
-	Accept func(ctx context.Context, lease L)
+	Accept func(lease L)
 	// Lead does the leader's work, releases the lease and reports whether it was lost.
 	Lead func(ctx context.Context, lease L) (lost bool, err error)
 	// Decline releases a lease under which no work was done.
@@ -117,7 +117,7 @@ func (c *Candidate[L]) awaitTerm(ctx context.Context) (none L, _ error) {
 		}
 		announcement := c.checkHandover(ctx, lease)
 		if announcement == "" {
-			c.Accept(ctx, lease)
+			c.Accept(lease)
 			return lease, nil
 		}
 		c.Decline(ctx, lease)

@@ -13,7 +13,7 @@ func newCandidate(lead func(ctx context.Context, term int) (bool, error)) *Candi
 	term := 0
 	return &Candidate[int]{
 		Key: "k", Label: "me", Lead: lead,
-		Accept:       func(context.Context, int) {},
+		Accept:       func(int) {},
 		Acquire:      func(context.Context, func(string)) (int, error) { term++; return term, nil },
 		FollowsCrash: func(int) bool { return false },
 		Owner:        func(context.Context, string) string { return "" },
