@@ -285,13 +285,18 @@ func (l *Lease) fingerprint() Fingerprint {
 	return l.backend().fingerprint
 }
 
-// noticeChangeTo reads the stage if a lease was marshaled on the joint set while the Locker is still on the old
-// one. Resumed there, the lease would not know its votes in the added stores, and would not release them.
-func (l *Locker) noticeChangeTo(ctx context.Context, set Fingerprint) {
-	if c := l.change.Load(); c != nil && ctx != nil {
-		if r := c.route.Load(); r.target() == core.PositionOld && set == r.joint.fingerprint {
-			c.Refresh(ctx)
-		}
+// catchUpWith reads the stage if a lease was marshaled on a set that the Locker has not reached. On an earlier
+// set, the lease would not release its votes in the added stores, and the old stores may deny that it is held.
+func (l *Locker) catchUpWith(ctx context.Context, set Fingerprint) {
+	c := l.change.Load()
+	if c == nil || !c.Active() || requireContext(ctx) != nil {
+		return
+	}
+	r := c.route.Load()
+	beforeJoint := set == r.joint.fingerprint && r.target() == core.PositionOld
+	beforeNew := set == r.new.fingerprint && r.target() != core.PositionNew
+	if beforeJoint || beforeNew {
+		c.Refresh(ctx)
 	}
 }
 
