@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -29,35 +28,11 @@ func (s *simulation) innerRequestWasPending(h *holding) bool {
 	return false
 }
 
-// lostWhileYoung reports whether op has lost a lease that it had yet to return, because a fault met that
-// lease before it had a vote to spare, and the remaining stores rejected its repairs.
-func (op *operation) lostWhileYoung(lost *quorum.LostError) bool {
-	s, p := op.client.sim, op.client.process
-	responses := s.responses.to(p, lost.Key, s.from(op.begin))
-	grant := slices.IndexFunc(responses, func(r response) bool { return r.token == lost.Token })
-	if grant < 0 {
-		return false
-	}
-	since, rejected := responses[grant].at, storeMask(0)
-	for _, r := range s.rejections.to(p, s.from(since)) {
-		if r.key == lost.Key && r.kind == quorum.KindRepair {
-			rejected |= only(r.store)
-		}
-	}
-	window := s.from(since)
-	return slices.ContainsFunc(s.timeline.faultsIn(p, window, unavailable), func(f fault) bool {
-		young := f.from >= since && f.from < since+backfillLimit
-		return young && !s.timeline.blocksQuorum(rejected, window) && s.timeline.blocksQuorum(f.stores|rejected, window)
-	})
-}
-
 // explainMissingSpare returns an excuse if a fault in window has met h while it had no vote to spare,
 // for a reason that the manual names. It is the only way in which a fault can affect a lease in strict
 // mode. decided is when the requests were sent whose failure is judged. fails reports whether that failure
 // was unavoidable without the votes of some stores. If it is nil, each fault is judged alone.
 func (s *simulation) explainMissingSpare(h *holding, window span, decided time.Duration, fails func(lacking storeMask) bool) *excuse {
-	var firstExtended time.Duration
-	s.history.locked(func() { firstExtended = h.firstExtended })
 	for _, f := range s.timeline.faultsIn(nil, window, unavailable) {
 		fails := fails
 		if fails == nil {
@@ -75,8 +50,6 @@ func (s *simulation) explainMissingSpare(h *holding, window span, decided time.D
 			return excuseOccupiedStore
 		case met < h.since+backfillLimit && fails(occupied|ahead|inner):
 			return excuseYoungLease
-		case h.call.noRenew && met-backfillLimit < firstExtended && fails(occupied|ahead):
-			return excuseYoungLease // only Extend starts the round that raises the votes above a store's counter
 		case met < h.since+h.ttl/3+backfillLimit && fails(occupied|inner):
 			return excuseYoungNestedLease
 		case h.mayGrantLate(met) && (h.inheritsDoubt || s.on[netDuplicate] || s.innerRequestWasPending(h)) &&

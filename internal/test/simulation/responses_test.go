@@ -39,7 +39,6 @@ type response struct {
 	store    int
 	key      string
 	outcome  quorum.Outcome
-	token    int64
 }
 
 // responses records the responses that clients have received.
