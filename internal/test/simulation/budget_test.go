@@ -37,8 +37,7 @@ func (s *simulation) withAftermath(window span) span {
 // expect is require for the availability in window. An outcome without an excuse is a miss if a recent
 // fault may have caused it, and a failure otherwise.
 func (s *simulation) expect(class string, window span, e *excuse, format string, args ...any) {
-	recent := s.withAftermath(window)
-	if !s.accepts(e) && (s.timeline.disturbed(recent) || s.timeline.affected(nil, recent, lateUpdate) != 0) {
+	if !s.accepts(e) && s.timeline.disturbed(s.withAftermath(window)) {
 		s.record(failure{class: class, miss: true}, format, args...)
 		return
 	}

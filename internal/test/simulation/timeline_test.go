@@ -32,7 +32,6 @@ const (
 	raised                          // the process has raised the store, whose values are not marked complete yet
 	erased                          // the store has really lost data, unlike one that was only restarted, and has not recovered yet
 	rolledBack                      // a failover has lost the store's writes since the start of the span, and it has not recovered yet
-	lateUpdate                      // a long-delayed request has changed the store's stage, which excuses nothing
 
 	unavailable = unreachable | paused | recovering | unconfigured | crashed | stageLost
 	anyEffect   = unavailable | strayVotes | behind
