@@ -5,11 +5,13 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/testserver"
 )
 
 // loggedHold is a lock on "key" from quorum acquire --log. Its TTL is so long that the renewer notices
@@ -110,4 +112,48 @@ func TestOnlyReleasedLeasesAreLoggedAsReleasedElsewhere(t *testing.T) {
 		t.Errorf("a forced or abandoned lease was logged as released:\n%s", log)
 	}
 	run(t, h.set, "status", "other").expect(exit.Held)
+}
+
+// An empty store joins the set of the first acquisition that it receives, and then rejects all other sets.
+func TestEndOfALoggedHoldLeavesAWipedStoreEmpty(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 1)
+	h := acquireLogged(t, set)
+	configureRedis(t, nodes[0], "FLUSHALL")
+	if err := h.renewer.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	awaitExit(t, h.renewer)
+	if keys, err := redisClient(t, nodes[0], "").Keys(t.Context(), "*").Result(); err != nil || len(keys) > 0 {
+		t.Errorf("the wiped store has the keys %q (%v), want none", keys, err)
+	}
+}
+
+// A removed store may have been shut down or wiped for another set.
+func TestEndOfALoggedHoldDoesNotQueryARemovedStore(t *testing.T) {
+	t.Parallel()
+	nodes, removed := newRedisSet(t, 1, recoveryFlag)
+	added, dir := "redis://"+testserver.Redis(t).Addr+"/0?name=b", t.TempDir()
+	current, next := filepath.Join(dir, "stores"), filepath.Join(dir, "new-stores")
+	flags := []string{recoveryFlag, "--stores-file", current, "--new-stores-file", next}
+	putLines(t, current, removed)
+	putLines(t, next)
+	handle := acquire(t, "", append(flags, "--ttl", shortTTL.String(), "--log", filepath.Join(dir, "log"), "key")...)
+	putLines(t, next, added)
+	applyOnceFollowed(t, flags...)
+	run(t, "", "held", handle).expect(0)
+	configureRedis(t, nodes[0], "CONFIG", "SET", "slowlog-log-slower-than", "0") // it then records every command
+	configureRedis(t, nodes[0], "SLOWLOG", "RESET")
+
+	run(t, added, "force", recoveryFlag, "--yes", "key").expect(0)
+	run(t, "", "release", handle).expect(exit.Lost)
+	commands, err := redisClient(t, nodes[0], "").SlowLogGet(t.Context(), -1).Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range commands {
+		if slices.Contains(command.Args, "{quorum}:vote:key") {
+			t.Fatalf("the removed store received %q", command.Args)
+		}
+	}
 }
