@@ -74,10 +74,14 @@ func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lea
 	if !ok {
 		return false
 	}
-	if state, err := inspector.Inspect(ctx, r); err != nil || slices.ContainsFunc(state.Holders, lease.owns) {
+	state, err := inspector.Inspect(ctx, r)
+	if err != nil || slices.ContainsFunc(state.Holders, lease.owns) {
 		return false // the conversion would extend a vote that exists
 	}
+	if state.Counter == 0 { // a release keeps the counter
+		return false // the store may be empty, and the conversion would bind it to this set
+	}
 	r.Owner, r.Kind, r.Mode, r.TTL = lease.voter, quorum.KindConvert, quorum.ModeShared, lease.ttl
-	_, err := store.Acquire(ctx, r)
+	_, err = store.Acquire(ctx, r)
 	return quorum.OutcomeOf(err) == quorum.OutcomeContended
 }
