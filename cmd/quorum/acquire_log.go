@@ -24,7 +24,7 @@ const evidenceWait = 2 * time.Second
 // logReleasesElsewhere logs each lease that another process has released with the handle. It must run
 // before this process releases them, because that leaves tombstones too.
 func (n *renewer) logReleasesElsewhere(ctx context.Context) {
-	if n.session.log == nil || n.handleSet == nil {
+	if n.session.log == nil || n.handleSet == nil || !n.watcher.hasOnly(n.handleSet) {
 		return
 	}
 	limit := scaled(evidenceWait, n.session.callLimit)

@@ -150,7 +150,7 @@ func (n *renewer) adopt(ctx context.Context, held lock) error {
 		}
 		n.leases, n.handle.leases = append(n.leases, resumed), append(n.handle.leases, marshaled)
 	}
-	if s, now := n.session, n.watcher.latest.Load(); s.next == nil && now.next == nil && now.set.locker == s.set.locker {
+	if s := n.session; s.next == nil && n.watcher.hasOnly(s.set) {
 		n.handleSet = s.set
 	}
 	return nil
