@@ -22,9 +22,13 @@ import (
 const evidenceWait = 2 * time.Second
 
 // logReleasesElsewhere logs each lease that another process has released with the handle. It must run
-// before this process releases them, because that leaves tombstones too.
+// before this process releases them, because that leaves tombstones too. It does nothing unless the stores
+// have just reported the votes missing, so an outage delays neither a release nor an exit, and an empty store
+// has already joined the set.
 func (n *renewer) logReleasesElsewhere(ctx context.Context) {
-	if n.session.log == nil || n.handleSet == nil || !n.watcher.hasOnly(n.handleSet) {
+	votesMissing := slices.ContainsFunc(n.leases, func(l *quorum.Lease) bool { return isLoss(l.Err(), quorum.LostTakenOver, quorum.LostQuorum) })
+	sameSet := n.handleSet != nil && n.watcher.hasOnly(n.handleSet)
+	if n.session.log == nil || !votesMissing || !sameSet {
 		return
 	}
 	limit := scaled(evidenceWait, n.session.callLimit)
@@ -77,9 +81,6 @@ func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lea
 	state, err := inspector.Inspect(ctx, r)
 	if err != nil || slices.ContainsFunc(state.Holders, lease.owns) {
 		return false // the conversion would extend a vote that exists
-	}
-	if state.Counter == 0 { // a release keeps the counter
-		return false // the store may be empty, and the conversion would bind it to this set
 	}
 	r.Owner, r.Kind, r.Mode, r.TTL = lease.voter, quorum.KindConvert, quorum.ModeShared, lease.ttl
 	_, err = store.Acquire(ctx, r)

@@ -47,25 +47,20 @@ func TestReleaseFromElsewhereIsNotAnOverlap(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		flags, successor []string
-		notice           string // the subcommand that makes the renewer notice, or "" for a signal
+		notice           string // the subcommand that makes the renewer notice
 	}{
-		"noticed by held":     {notice: "held"},
-		"noticed by release":  {notice: "release"},
-		"noticed at its exit": {},
-		"shared":              {flags: []string{"--shared"}, notice: "held"},
-		"two keys":            {flags: []string{"--also=other"}, successor: []string{"--also=other"}, notice: "held"},
-		"slot":                {flags: []string{"--slots=1"}, successor: []string{"--slots=1"}, notice: "held"},
+		"noticed by held":    {notice: "held"},
+		"noticed by release": {notice: "release"},
+		"shared":             {flags: []string{"--shared"}, notice: "held"},
+		"two keys":           {flags: []string{"--also=other"}, successor: []string{"--also=other"}, notice: "held"},
+		"slot":               {flags: []string{"--slots=1"}, successor: []string{"--slots=1"}, notice: "held"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := acquireLogged(t, stores(t), c.flags...)
 			runElsewhere(t, h.set, "release", h.handle).expect(0)
 			h.runSuccessor(c.successor...)
-			if c.notice != "" {
-				run(t, h.set, c.notice, h.handle).expect(exit.Lost)
-			} else if err := h.renewer.Signal(syscall.SIGTERM); err != nil {
-				t.Fatal(err)
-			}
+			run(t, h.set, c.notice, h.handle).expect(exit.Lost)
 			h.check().expect(0)
 		})
 	}

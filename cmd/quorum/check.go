@@ -23,7 +23,7 @@ func newCheck() *cobra.Command {
 The first 20 violations are reported with their time, key, holders and log lines.
 The rest are counted.
 
-Use logs from quorum run --log, or from quorum.Log with a JSON handler at debug level.
+Use the --log of run or acquire, or quorum.Log with a JSON handler at debug level.
 Files may be in any order, rotated, truncated or gzipped, and may contain unrelated lines.
 Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by journald.
 Use - for standard input.
@@ -31,8 +31,9 @@ Use - for standard input.
 The result is inconclusive if a non-empty file has no readable lock events, or if a
 holder's log lacks the records that show whether it overlapped with the next holder.
 
-quorum acquire logs a quorum release by another user or machine at its next renewal.
-Such a lease counts until its last successful renewal.
+If another user or machine releases a lock from quorum acquire, the next renewal logs that,
+except during or after a membership change. The lease then counts as held until its last
+successful renewal. Without that record, the release can look like an overlap.
 
 Exit codes:
   0    no violation
