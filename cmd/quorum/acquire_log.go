@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -22,22 +23,25 @@ import (
 const evidenceWait = 2 * time.Second
 
 // logReleasesElsewhere logs each lease that another process has released with the handle. It must run
-// before this process releases them, because that leaves tombstones too. It does nothing unless the stores
-// have just reported the votes missing, so an outage delays neither a release nor an exit, and an empty store
-// has already joined the set.
+// before this process releases them, because that leaves tombstones too.
+//
+// It queries the stores only if a renewal has just found the votes missing, or if the script has exited and
+// its leases are left to expire. An outage therefore delays no release.
 func (n *renewer) logReleasesElsewhere(ctx context.Context) {
 	votesMissing := slices.ContainsFunc(n.leases, func(l *quorum.Lease) bool { return isLoss(l.Err(), quorum.LostTakenOver, quorum.LostQuorum) })
+	abandoned := n.script != nil && n.script.Exited() && errors.Is(n.leases[0].Err(), quorum.ErrReleased) // see abandon
 	sameSet := n.handleSet != nil && n.watcher.hasOnly(n.handleSet)
-	if n.session.log == nil || !votesMissing || !sameSet {
+	if n.session.log == nil || !sameSet || (!votesMissing && !abandoned) {
 		return
 	}
+	mayBeEmpty := !votesMissing // a renewal binds an empty store to the set
 	limit := scaled(evidenceWait, n.session.callLimit)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
 	var all sync.WaitGroup
 	for i, lease := range n.handle.leases {
 		all.Go(func() { // ends with ctx, unless the log is blocked
-			if n.handleSet.hasTombstones(ctx, lease, limit/2) && ctx.Err() == nil { // a late response may show this process's own release
+			if n.handleSet.hasTombstones(ctx, lease, limit/2, mayBeEmpty) && ctx.Err() == nil { // a late response may show this process's own release
 				n.session.log.Debug("lock released", "key", lease.key, "token", n.leases[i].Token(), "owner", lease.owner, "elsewhere", true)
 			}
 		})
@@ -49,7 +53,7 @@ func (n *renewer) logReleasesElsewhere(ctx context.Context) {
 // hasTombstones reports whether a quorum of the stores has a tombstone for a lease. Fewer prove nothing,
 // because an acquisition can leave tombstones in the stores that it did not need. It waits only for the
 // stores on which the result depends, and for up to limit per call.
-func (s *storeSet) hasTombstones(ctx context.Context, lease marshaledLease, limit time.Duration) bool {
+func (s *storeSet) hasTombstones(ctx context.Context, lease marshaledLease, limit time.Duration, mayBeEmpty bool) bool {
 	type response struct {
 		store    string
 		entombed bool
@@ -58,7 +62,7 @@ func (s *storeSet) hasTombstones(ctx context.Context, lease marshaledLease, limi
 	stores := s.store.Members()
 	responses := make(chan response, len(stores))
 	for _, store := range stores {
-		go func() { responses <- response{store.Name(), hasTombstone(ctx, store, request, lease)} }() // ends with ctx at the latest
+		go func() { responses <- response{store.Name(), hasTombstone(ctx, store, request, lease, mayBeEmpty)} }() // ends with ctx at the latest
 	}
 	found, missing := map[string]bool{}, map[string]bool{}
 	for s.isQuorum(func(store string) bool { return !missing[store] }) {
@@ -73,7 +77,7 @@ func (s *storeSet) hasTombstones(ctx context.Context, lease marshaledLease, limi
 
 // hasTombstone queries one store, which shows a tombstone only by the way it rejects a request. Converting
 // a vote that does not exist changes nothing, and the result is "contended" with a tombstone and "not held" without.
-func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lease marshaledLease) bool {
+func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lease marshaledLease, mayBeEmpty bool) bool {
 	inspector, ok := quorum.As[quorum.Inspector](store)
 	if !ok {
 		return false
@@ -81,6 +85,9 @@ func hasTombstone(ctx context.Context, store quorum.Store, r quorum.Request, lea
 	state, err := inspector.Inspect(ctx, r)
 	if err != nil || slices.ContainsFunc(state.Holders, lease.owns) {
 		return false // the conversion would extend a vote that exists
+	}
+	if mayBeEmpty && state.Counter == 0 { // a release keeps the counter
+		return false // the conversion would bind an empty store to this set
 	}
 	r.Owner, r.Kind, r.Mode, r.TTL = lease.voter, quorum.KindConvert, quorum.ModeShared, lease.ttl
 	_, err = store.Acquire(ctx, r)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,6 +29,13 @@ func acquireLogged(t *testing.T, set string, flags ...string) *loggedHold {
 	h.handle = acquire(t, set, append(flags, "--ttl=1m", "--log", h.log, "key")...)
 	h.renewer = holderOf(t, set, mustParseHandle(t, h.handle).last().key)
 	return h
+}
+
+// acquireForScript is like acquireLogged with --pid. It also returns the script.
+func acquireForScript(t *testing.T, set string, flags ...string) (*loggedHold, *running) {
+	t.Helper()
+	script := start(t, testserver.Command(t, "sleep", "1000"), os.Environ())
+	return acquireLogged(t, set, append(flags, "--pid", strconv.Itoa(script.Process.Pid))...), script
 }
 
 // runSuccessor takes the lock and releases it.
@@ -64,6 +72,49 @@ func TestReleaseFromElsewhereIsNotAnOverlap(t *testing.T) {
 			h.check().expect(0)
 		})
 	}
+}
+
+// A script that ends with a release by another user exits before the next renewal.
+func TestReleaseFromElsewhereBeforeTheScriptExitsIsNotAnOverlap(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ flags, successor []string }{
+		"plain":    {},
+		"shared":   {flags: []string{"--shared"}},
+		"two keys": {flags: []string{"--also=other"}, successor: []string{"--also=other"}},
+		"slot":     {flags: []string{"--slots=1"}, successor: []string{"--slots=1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h, script := acquireForScript(t, stores(t), c.flags...)
+			runElsewhere(t, h.set, "release", h.handle).expect(0)
+			h.runSuccessor(c.successor...)
+			script.signal(syscall.SIGKILL)
+			h.check().expect(0)
+		})
+	}
+}
+
+func TestKilledScriptIsNotLoggedAsReleased(t *testing.T) {
+	t.Parallel()
+	h, script := acquireForScript(t, stores(t))
+	script.signal(syscall.SIGKILL)
+	awaitExit(t, h.renewer)
+	if log := outputFile(h.log).String(); strings.Contains(log, "lock released") {
+		t.Errorf("an abandoned lease was logged as released:\n%s", log)
+	}
+	run(t, h.set, "status", "key").expect(exit.Held)
+}
+
+func TestKilledScriptDoesNotHideAnOverlap(t *testing.T) {
+	t.Parallel()
+	nodes, set := newRedisSet(t, 1)
+	h, script := acquireForScript(t, set)
+	if err := redisClient(t, nodes[0], "").Del(t.Context(), "{quorum}:vote:key").Err(); err != nil {
+		t.Fatal(err)
+	}
+	h.runSuccessor()
+	script.signal(syscall.SIGKILL)
+	h.check().expect(exit.Failed).output("two holders")
 }
 
 // Redis reports to the successor that a deleted vote was released. Neither a late release from elsewhere
@@ -112,15 +163,21 @@ func TestOnlyReleasedLeasesAreLoggedAsReleasedElsewhere(t *testing.T) {
 // An empty store joins the set of the first acquisition that it receives, and then rejects all other sets.
 func TestEndOfALoggedHoldLeavesAWipedStoreEmpty(t *testing.T) {
 	t.Parallel()
-	nodes, set := newRedisSet(t, 1)
-	h := acquireLogged(t, set)
-	configureRedis(t, nodes[0], "FLUSHALL")
-	if err := h.renewer.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	awaitExit(t, h.renewer)
-	if keys, err := redisClient(t, nodes[0], "").Keys(t.Context(), "*").Result(); err != nil || len(keys) > 0 {
-		t.Errorf("the wiped store has the keys %q (%v), want none", keys, err)
+	for _, stopped := range []string{"renewer", "script"} {
+		t.Run(stopped, func(t *testing.T) {
+			t.Parallel()
+			nodes, set := newRedisSet(t, 1)
+			h, script := acquireForScript(t, set)
+			configureRedis(t, nodes[0], "FLUSHALL")
+			process := map[string]*os.Process{"renewer": h.renewer, "script": script.Process}[stopped]
+			if err := process.Signal(syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
+			awaitExit(t, h.renewer)
+			if keys, err := redisClient(t, nodes[0], "").Keys(t.Context(), "*").Result(); err != nil || len(keys) > 0 {
+				t.Errorf("the wiped store has the keys %q (%v), want none", keys, err)
+			}
+		})
 	}
 }
 
