@@ -23,7 +23,7 @@ func newCheck() *cobra.Command {
 The first 20 violations are reported with their time, key, holders and log lines.
 The rest are counted.
 
-Use the --log of run or acquire, or quorum.Log with a JSON handler at debug level.
+Use run --log, acquire --log, or quorum.Log with a JSON handler at debug level.
 Files may be in any order, rotated, truncated or gzipped, and may contain unrelated lines.
 Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by journald.
 Use - for standard input.
@@ -31,9 +31,9 @@ Use - for standard input.
 The result is inconclusive if a non-empty file has no readable lock events, or if a
 holder's log lacks the records that show whether it overlapped with the next holder.
 
-If another user or machine releases a lock from quorum acquire, the next renewal logs that,
-except during or after a membership change. The lease then counts as held until its last
-successful renewal. Without that record, the release can look like an overlap.
+A release by another user or machine can look like an overlap until quorum acquire logs it
+at its next renewal. The lease then counts as held until its last successful renewal.
+During or after a membership change, such releases are not logged.
 
 Exit codes:
   0    no violation
