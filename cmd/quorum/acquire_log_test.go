@@ -185,19 +185,19 @@ func TestEndOfALoggedHoldLeavesAWipedStoreEmpty(t *testing.T) {
 func TestEndOfALoggedHoldDoesNotQueryARemovedStore(t *testing.T) {
 	t.Parallel()
 	nodes, removed := newRedisSet(t, 1, recoveryFlag)
-	added, dir := "redis://"+testserver.Redis(t).Addr+"/0?name=b", t.TempDir()
+	added, dir := testserver.Redis(t), t.TempDir()
 	current, next := filepath.Join(dir, "stores"), filepath.Join(dir, "new-stores")
 	flags := []string{recoveryFlag, "--stores-file", current, "--new-stores-file", next}
 	putLines(t, current, removed)
 	putLines(t, next)
 	handle := acquire(t, "", append(flags, "--ttl", shortTTL.String(), "--log", filepath.Join(dir, "log"), "key")...)
-	putLines(t, next, added)
+	putLines(t, next, "redis://"+added.Addr+"/0?name=b")
 	applyOnceFollowed(t, flags...)
 	run(t, "", "held", handle).expect(0)
 	configureRedis(t, nodes[0], "CONFIG", "SET", "slowlog-log-slower-than", "0") // it then records every command
 	configureRedis(t, nodes[0], "SLOWLOG", "RESET")
 
-	run(t, added, "force", recoveryFlag, "--yes", "key").expect(0)
+	configureRedis(t, added, "DEL", "{quorum}:vote:key") // a forced lock would not start the search
 	run(t, "", "release", handle).expect(exit.Lost)
 	commands, err := redisClient(t, nodes[0], "").SlowLogGet(t.Context(), -1).Result()
 	if err != nil {
