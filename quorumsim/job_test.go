@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum/quorumsim"
@@ -275,9 +276,12 @@ func TestOnlyFencedResourcesRejectStaleWrites(t *testing.T) {
 	}
 }
 
-// A run leaks no goroutines, even if a job panics or calls Goexit.
+// A run leaks no goroutines, even if a job panics or calls Goexit. synctest.Test reports any that remain.
 func TestRunLeaksNoGoroutines(t *testing.T) {
-	before := runtime.NumGoroutine()
+	synctest.Test(t, endRunsInEveryWay)
+}
+
+func endRunsInEveryWay(t *testing.T) {
 	boom := func(j *quorumsim.Job) {
 		j.Sleep(time.Second)
 		panic("boom")
@@ -305,13 +309,6 @@ func TestRunLeaksNoGoroutines(t *testing.T) {
 	}()
 	<-ended
 	play(t, quorumsim.Config{}, leaseState, leaseState)
-	for range 1000 { // the goroutine above may take a moment to end
-		if runtime.NumGoroutine() <= before {
-			return
-		}
-		runtime.Gosched()
-	}
-	t.Errorf("%d goroutines are running, want at most %d", runtime.NumGoroutine(), before)
 }
 
 func TestJobPanicsOutsideItsFunction(t *testing.T) {

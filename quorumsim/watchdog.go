@@ -2,6 +2,7 @@ package quorumsim
 
 import (
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -13,7 +14,8 @@ var stuckAfter = 30 * time.Second
 func (r *run) watch() (stop func()) {
 	const checks = 3
 	done := make(chan struct{})
-	go func() { // ends with the run
+	var watchdog sync.WaitGroup
+	watchdog.Go(func() { // ends with the run
 		ticker := time.NewTicker(stuckAfter / checks)
 		defer ticker.Stop()
 		for seen, same := int64(-1), 0; same < checks; {
@@ -30,6 +32,9 @@ func (r *run) watch() (stop func()) {
 		}
 		panic(fmt.Sprintf("quorumsim: the job of client %d has run for %v without blocking, so simulated time cannot advance. "+
 			"Every loop must call Sleep, Acquire, Write or another blocking method of the job; time.Sleep does not count", r.busy.Load()-1, stuckAfter))
-	}()
-	return func() { close(done) }
+	})
+	return func() {
+		close(done)
+		watchdog.Wait()
+	}
 }

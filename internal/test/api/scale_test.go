@@ -82,7 +82,7 @@ func TestManyLeases(t *testing.T) {
 			t.Errorf("%d renewals failed, %d were late, %d leases lost", c.failed.Load(), c.late.Load(), c.ended.Load())
 		}
 		time.Sleep(3 * time.Second) // between two batches of renewals only the timers' goroutines are left
-		if n := runtime.NumGoroutine(); n > 100 {
+		if n := goroutines(); n > 100 {
 			t.Errorf("%d goroutines while all leases are idle", n)
 		}
 		c.most()
