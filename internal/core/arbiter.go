@@ -95,28 +95,6 @@ func (q *Quorum) verdict() (verdict, int) {
 	return verdictOpen, -1
 }
 
-// arbiterGrace is how long a single attempt waits for an earlier store before it accepts a later one's verdict against it.
-const arbiterGrace = 50 * time.Millisecond
-
-// awaitEarlierArbiter keeps a single attempt from losing to a concurrent one only because an earlier store is
-// slightly late. If that store has voted for the attempt, the contender gives up too, and nobody wins.
-func (q *Quorum) awaitEarlierArbiter(now clock.Instant) {
-	until := q.start.Add(arbiterGrace)
-	if !q.single || !q.arbitrated() || now >= until {
-		return
-	}
-	said, by := q.verdict()
-	if said != verdictTheirs || !q.members[by].concurrent {
-		return
-	}
-	earlier := q.identity.Ranking.before(by) & q.awaited() &^ q.unhealthy
-	for i := range q.members {
-		if m := &q.members[i]; earlier.Has(i) && m.slow && !m.distant {
-			m.slow, m.hedgeAt = false, until
-		}
-	}
-}
-
 // oldHolder reports whether store i rejected the request because of a vote that is too old to
 // belong to an attempt in progress. Such a store does not arbitrate, because a vote left by a
 // crashed client would make every contender lose. The age is estimated on the assumption that
@@ -128,21 +106,6 @@ func (q *Quorum) awaitEarlierArbiter(now clock.Instant) {
 func (q *Quorum) oldHolder(now clock.Instant, i int, a Response) bool {
 	age := q.ttl - a.Left - now.Sub(q.start)
 	return a.Outcome == Contended && a.Left > 0 && age > q.cfg.CallLimit+max(10*q.hedgeAfter(i), hedgeNew)
-}
-
-// noteBlocker records what a rejection by store i shows about the vote that caused it. If the store's counter
-// has advanced since its previous rejection, the vote is in use, however old it looks; see checkPassedOver.
-func (q *Quorum) noteBlocker(now clock.Instant, i int, a Response) {
-	m := &q.members[i]
-	looksOld := q.oldHolder(now, i, a)
-	inUse := false
-	if looksOld && q.phase == PhaseAcquiring {
-		inUse = m.oldHolder && a.Token > m.token
-		m.token = a.Token
-	}
-	m.oldHolder = looksOld && !inUse
-	m.metTurn = looksOld && a.Label == "" && q.cfg.Request.Label != "" // where votes have no labels, a turn looks like one
-	m.longerTTL = a.Left-q.ttl > q.cfg.CallLimit+hedgeNew
 }
 
 // maxPadding is how much longer than its TTL a new vote may last, because its store rounds the TTL

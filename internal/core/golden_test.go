@@ -108,7 +108,6 @@ func firstDifference(want, got string) string {
 //	a granted 5 readers=2                                         likewise
 //	a step 5 [in=q1] [over|overdue=1m|left=30s]                   likewise, for a read step request
 //	unhealthy a                                                   the latency estimates say that store a may hang
-//	new                                                           the latency estimates are those of a new process
 //	state                                                         prints the state of the lease
 type runner struct {
 	lease    *core.Lease
@@ -177,8 +176,6 @@ func (sr *runner) command(words []string) error {
 		l.Resume(sr.now, uint32(attempt), token)
 	case "unhealthy":
 		l.SetLatency(core.Latency{Unhealthy: core.Mask(0).With(int(rest[0][0] - 'a'))})
-	case "new":
-		l.SetLatency(new(core.Health).Latency(sr.now, core.MaxMembers))
 	case "detach":
 		l.Detach(sr.now)
 	case "notify":

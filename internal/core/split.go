@@ -92,11 +92,8 @@ func (q *Quorum) retryRejected(now clock.Instant, votes Mask) bool {
 	if q.cfg.Nested && !stalled {
 		return false // the outer set decides which client retries
 	}
-	if stalled && q.single && q.cfg.Rule.Met(votes|q.awaited()) {
-		q.checkPassedOver(now, by)
-	}
 	if q.outvoted() {
-		q.skipImmediateRetries(now, q.Contended())
+		q.skipImmediateRetries(now)
 	}
 	again := q.storesToRetry(now, by, stalled)
 	if again == 0 || q.cfg.Rule.Met(votes|due) {
@@ -143,20 +140,6 @@ func (q *Quorum) storesToRetry(now clock.Instant, by int, stalled bool) Mask {
 	return stores &^ passedOver
 }
 
-// checkPassedOver retries the stores that precede the arbiter by, while the attempt waits for a slow store and
-// therefore does not give up first. A contender with a shorter TTL advances their counters (see sendRetries), which
-// distinguishes its votes from those of a crashed client. The attempt then loses the arbitration; see noteBlocker.
-func (q *Quorum) checkPassedOver(now clock.Instant, by int) {
-	stores := q.identity.Ranking.before(by)
-	q.skipImmediateRetries(now, stores)
-	for i := range q.members {
-		if m := &q.members[i]; stores.Has(i) && m.retryPaused() && m.slow && m.retries < maxRetries+pausedRetries {
-			m.retries++
-			q.requestVote(now, i)
-		}
-	}
-}
-
 // requestRestOfQuorum queries as many further stores as a quorum needs besides the expected votes and the
 // awaited stores. If the healthy stores cannot complete a quorum, it queries none and returns false.
 func (q *Quorum) requestRestOfQuorum(now clock.Instant, expected Mask) bool {
@@ -182,10 +165,6 @@ func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
 	}
 	outvoted := q.outvoted()
 	if !outvoted { // give all votes the same token now, to avoid a separate confirmation round
-		mayLookOld := stalled && stores&q.membersWhere(func(m *member) bool { return m.longerTTL && m.retries < maxRetries }) != 0
-		if mayLookOld {
-			q.maxToken++ // shows that the votes are in use; see checkPassedOver
-		}
 		q.maxToken = max(q.maxToken, q.rejectedCounter+1)
 		q.confirm(now, q.membersWhere(func(m *member) bool { return m.vote == granted && m.token < q.maxToken }))
 	}
@@ -202,10 +181,10 @@ func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
 	}
 }
 
-// skipImmediateRetries makes every further retry of the stores wait for a pause.
-func (q *Quorum) skipImmediateRetries(now clock.Instant, stores Mask) {
+// skipImmediateRetries makes every further retry wait for a pause.
+func (q *Quorum) skipImmediateRetries(now clock.Instant) {
 	for i := range q.members {
-		if m := &q.members[i]; stores.Has(i) && m.retriable() && !m.retryPaused() {
+		if m := &q.members[i]; m.retriable() && !m.retryPaused() {
 			m.retries = maxRetries
 			q.pauseRetry(now, m)
 		}
