@@ -137,7 +137,7 @@ func (l *Lease) Move(now clock.Instant, m Move) {
 	l.q.move(now, &l.cfg.Config, m)
 	l.limitTTL()
 	l.watched = 0
-	l.bridgeRounds = 0
+	l.joinRounds = 0
 	l.watchAt = Never
 	l.settle(now)
 	if l.cfg.RenewEvery > 0 || l.demoting() {
@@ -263,18 +263,19 @@ func (q *Quorum) rulesOutSuccessor(now clock.Instant, s Mask) bool {
 	return oldQuorumSuffices && q.cfg.Bridge.Old.Met(s)
 }
 
-// A lease on the bridge repeats its round after bridgePause, doubling up to maxBridgeRounds times,
-// because a membership change waits for it.
+// A lease that is joining further stores repeats its round after joinPause, doubling up to maxJoinRounds times.
 const (
-	bridgePause     = 25 * time.Millisecond
-	maxBridgeRounds = 8
+	joinPause     = 25 * time.Millisecond
+	maxJoinRounds = 8
 )
 
-// scheduleBridgeRound moves the next renewal forward while the lease lacks a joint quorum.
-func (l *Lease) scheduleBridgeRound(now clock.Instant) {
-	if l.q.position == PositionBridge && l.cfg.RenewEvery > 0 && l.bridgeRounds < maxBridgeRounds {
-		l.renewAt = min(l.renewAt, now.Add(bridgePause<<l.bridgeRounds))
-		l.bridgeRounds++
+// scheduleJoinRound moves the next renewal forward while the lease lacks a joint quorum, because a membership
+// change waits for it, or while a resumed lease needs another round for its spare vote.
+func (l *Lease) scheduleJoinRound(now clock.Instant) {
+	lacksSpare := l.q.joinsUnraised(now) && l.q.membersWhere(func(m *member) bool { return m.retriable() && m.overtaken }) != 0
+	if (l.q.position == PositionBridge || lacksSpare) && l.cfg.RenewEvery > 0 && l.joinRounds < maxJoinRounds {
+		l.renewAt = min(l.renewAt, now.Add(joinPause<<l.joinRounds))
+		l.joinRounds++
 	}
 }
 
