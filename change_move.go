@@ -285,19 +285,20 @@ func (l *Lease) fingerprint() Fingerprint {
 	return l.backend().fingerprint
 }
 
-// catchUpWith reads the stage if a lease was marshaled on a set that the Locker has not reached. On an earlier
-// set, the lease would not release its votes in the added stores, and the old stores may deny that it is held.
-func (l *Locker) catchUpWith(ctx context.Context, set Fingerprint) {
+// changeThatHasReached returns the change that the Locker follows if the Locker has yet to move to the given set
+// of that change, and otherwise nil.
+func (l *Locker) changeThatHasReached(set Fingerprint) *followedChange {
 	c := l.change.Load()
-	if c == nil || !c.Active() || requireContext(ctx) != nil {
-		return
+	if c == nil {
+		return nil
 	}
 	r := c.route.Load()
 	beforeJoint := set == r.joint.fingerprint && r.target() == core.PositionOld
 	beforeNew := set == r.new.fingerprint && r.target() != core.PositionNew
-	if beforeJoint || beforeNew {
-		c.Refresh(ctx)
+	if !beforeJoint && !beforeNew {
+		return nil
 	}
+	return c
 }
 
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and

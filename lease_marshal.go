@@ -114,12 +114,26 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 		return nil, l.backend().opError(s.op, h.Key, fmt.Errorf("%w: invalid marshaled lease: %v", ErrInvalidOption, err))
 	}
 	s.mode, s.ttl = Mode(h.Mode), h.TTL
-	l.catchUpWith(ctx, Fingerprint(h.Set))
-	var lease *Lease
+	owner, moves := Owner{ID: OwnerID(id)}, l.moves.Load()
+	ahead := l.changeThatHasReached(Fingerprint(h.Set))
+	lease, err := l.resumeOnCurrentSet(ctx, h, owner, &s)
+	switch {
+	case ahead == nil:
+	case err == nil: // until the Locker has moved, a release would miss the lease's votes in the added stores
+		ahead.RequestReading()
+	case errors.Is(err, ErrNotHeld): // the lease may have votes only in its own set
+		if stage := l.readStage(ctx, ahead, moves); stage.moved && stage.ended == nil {
+			return l.resumeOnCurrentSet(ctx, h, owner, &s)
+		}
+	}
+	return lease, err
+}
+
+func (l *Locker) resumeOnCurrentSet(ctx context.Context, h handover.Lease, owner Owner, s *settings) (lease *Lease, err error) {
 	var pending *pendingAcquire
 	err = l.onCurrentSet(ctx, func(current *backend) (err error) {
 		pending = &pendingAcquire{}
-		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
+		lease, err = l.resumeOnce(ctx, current, h, owner, s, pending)
 		if pending.retry == retryMoved {
 			return pending.interruption
 		}

@@ -110,6 +110,9 @@ func (f *Follower) Refresh(ctx context.Context) core.Location {
 	return f.location
 }
 
+// RequestReading is like Refresh, but does not wait for the reading.
+func (f *Follower) RequestReading() { f.request() }
+
 // request requests a reading. Concurrent requests share one.
 func (f *Follower) request() <-chan struct{} {
 	f.mu.Lock()

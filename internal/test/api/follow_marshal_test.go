@@ -201,6 +201,7 @@ func TestClientThatHasNotNoticedAChangeReleasesAllVotesOfAResumedLease(t *testin
 		if err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(10 * time.Millisecond) // far less than the interval between two readings of the stage
 		if err := lease.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
