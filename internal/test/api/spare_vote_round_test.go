@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -144,4 +145,48 @@ func TestResumedLeaseStopsRepeatingRoundsForAVoteThatItCannotGet(t *testing.T) {
 			t.Errorf("%d renewals in 30 s, want %d to %d", n, regular, regular+early)
 		}
 	})
+}
+
+func TestResumedLeaseWithASpareVoteAtAHigherTokenFollowsAChange(t *testing.T) {
+	for name, steps := range map[string][]quorum.ChangeStage{
+		"completed": allSteps,
+		"abandoned": {quorum.ChangeJoining, quorum.ChangeJoined, quorum.ChangeOld},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 5, func(t *testing.T, b *bed) {
+				b.allowHandovers()
+				r := rollout{b, threeStores, layout{stores: []int{0, 1, 2, 3, 4}}}
+				holder, contender := r.client(), r.client()
+				lease := must(t, holder, "k")
+				token := lease.Token()
+				transfer := func() {
+					data, err := lease.Marshal()
+					if err != nil {
+						t.Fatal(err)
+					}
+					advanceCounters(t, contender)
+					if lease, err = holder.Resume(t.Context(), data); err != nil || lease.Token() != token {
+						t.Fatalf("Resume = token %d, %v, want token %d", lease.Token(), err, token)
+					}
+					b.settle()
+				}
+				transfer()
+				status, err := contender.Inspect(t.Context(), "k")
+				if err != nil || !slices.ContainsFunc(status.Stores, func(s quorum.StoreStatus) bool {
+					return len(s.State.Holders) > 0 && s.State.Holders[0].Token > token
+				}) {
+					t.Fatalf("Inspect = %+v, %v, want a vote above token %d", status, err, token)
+				}
+				for _, stage := range steps {
+					r.advance(3*time.Second, stage)
+					transfer()
+					checkSingleHolder(t, lease, contender, 0)
+				}
+				if err := lease.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				b.acquireAbove(contender, "k", token)
+			})
+		})
+	}
 }
