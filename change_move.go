@@ -285,20 +285,15 @@ func (l *Lease) fingerprint() Fingerprint {
 	return l.backend().fingerprint
 }
 
-// changeThatHasReached returns the change that the Locker follows if the Locker has yet to move to the given set
-// of that change, and otherwise nil.
-func (l *Locker) changeThatHasReached(set Fingerprint) *followedChange {
-	c := l.change.Load()
-	if c == nil {
-		return nil
+// catchUpWith requests a reading of the stage if a lease was marshaled on the joint set, but resumed on the old
+// one. Until the Locker has moved, a release misses the lease's votes in the added stores. Resume does not wait
+// for the reading, because a hung store would delay it.
+func (l *Locker) catchUpWith(set Fingerprint) {
+	if c := l.change.Load(); c != nil {
+		if r := c.route.Load(); set == r.joint.fingerprint && r.target() == core.PositionOld {
+			c.RequestReading()
+		}
 	}
-	r := c.route.Load()
-	beforeJoint := set == r.joint.fingerprint && r.target() == core.PositionOld
-	beforeNew := set == r.new.fingerprint && r.target() != core.PositionNew
-	if !beforeJoint && !beforeNew {
-		return nil
-	}
-	return c
 }
 
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and

@@ -114,26 +114,11 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 		return nil, l.backend().opError(s.op, h.Key, fmt.Errorf("%w: invalid marshaled lease: %v", ErrInvalidOption, err))
 	}
 	s.mode, s.ttl = Mode(h.Mode), h.TTL
-	owner, moves := Owner{ID: OwnerID(id)}, l.moves.Load()
-	ahead := l.changeThatHasReached(Fingerprint(h.Set))
-	lease, err := l.resumeOnCurrentSet(ctx, h, owner, &s)
-	switch {
-	case ahead == nil:
-	case err == nil: // until the Locker has moved, a release would miss the lease's votes in the added stores
-		ahead.RequestReading()
-	case errors.Is(err, ErrNotHeld): // the lease may have votes only in its own set
-		if stage := l.readStage(ctx, ahead, moves); stage.moved && stage.ended == nil {
-			return l.resumeOnCurrentSet(ctx, h, owner, &s)
-		}
-	}
-	return lease, err
-}
-
-func (l *Locker) resumeOnCurrentSet(ctx context.Context, h handover.Lease, owner Owner, s *settings) (lease *Lease, err error) {
+	var lease *Lease
 	var pending *pendingAcquire
 	err = l.onCurrentSet(ctx, func(current *backend) (err error) {
 		pending = &pendingAcquire{}
-		lease, err = l.resumeOnce(ctx, current, h, owner, s, pending)
+		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
 		if pending.retry == retryMoved {
 			return pending.interruption
 		}
@@ -141,6 +126,9 @@ func (l *Locker) resumeOnCurrentSet(ctx context.Context, h handover.Lease, owner
 	})
 	if pending.retry == retryMoved {
 		pending.failed.reportFailure(err)
+	}
+	if err == nil {
+		l.catchUpWith(Fingerprint(h.Set))
 	}
 	return lease, err
 }

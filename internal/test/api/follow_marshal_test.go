@@ -187,7 +187,7 @@ func TestMarshalOfALeaseOnTheOldSetSucceedsWithSlowStores(t *testing.T) {
 	}
 }
 
-func TestClientThatHasNotNoticedAChangeReleasesAllVotesOfAResumedLease(t *testing.T) {
+func TestClientThatHasNotNoticedAChangeCatchesUpAfterResumingAJointLease(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		b.allowHandovers()
 		r := rollout{b, threeStores, otherStores}

@@ -190,24 +190,6 @@ func TestLeaseOfTheJointSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	})
 }
 
-// The lease has no votes in the old set, so a quorum of the joint set would deny that it is held.
-func TestLeaseOfTheNewSetIsResumedByAClientThatIsBehind(t *testing.T) {
-	inBubble(t, 6, func(t *testing.T, b *bed) {
-		b.allowHandovers()
-		r := rollout{b, threeStores, otherStores}
-		r.advance(0, quorum.ChangeJoined)
-		behind := r.client()
-		r.advance(0, quorum.ChangeOpened)
-		data, err := must(t, r.client(), "k").Marshal()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := behind.Resume(t.Context(), data); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 func TestLeaseOfTheJointSetIsResumedByAClientThatKnowsTheNextChange(t *testing.T) {
 	inBubble(t, 9, func(t *testing.T, b *bed) {
 		b.allowHandovers()
