@@ -186,6 +186,9 @@ func TestSlowOnNewLeaderDoesNotShortenATermWithoutRenewal(t *testing.T) {
 
 func TestMinHoldDoesNotApplyAfterAPanicInOnNewLeader(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
+		// If the candidate's watch saw the new leader first, the callback would panic in that goroutine.
+		readsLeader := func(c storetest.Call) bool { return c.Verb == storetest.VerbInspect && c.Request.Key == "k" }
+		b.inject(storetest.On(readsLeader, refuseConnection), 0, 1, 2)
 		defer func() {
 			_ = recover()
 			if b.settle(); b.storesHolding("k") != 0 {
