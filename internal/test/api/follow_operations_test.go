@@ -332,3 +332,21 @@ func TestParkedWaiterReportsAnOutageThatBeginsAfterAMove(t *testing.T) {
 		})
 	}
 }
+
+// The lease has no votes in the added stores, because it is not renewed and therefore has not moved.
+func TestListingWithoutTheOldStoresIsIncompleteDuringAChange(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		must(t, r.client(), "k", quorum.NoRenew())
+		r.advance(0, quorum.ChangeJoining)
+		reader := r.client()
+		if list, err := reader.List(t.Context(), 0); err != nil || !list.Complete {
+			t.Errorf("List with all stores = %+v, %v, want a complete listing", list, err)
+		}
+		b.inject(storetest.Always(refuseConnection), threeStores.stores...)
+		if list, err := reader.List(t.Context(), 0); err != nil || list.Complete {
+			t.Errorf("List without the old stores = %+v, %v, want an incomplete listing", list, err)
+		}
+		b.heal(threeStores.stores...)
+	})
+}
