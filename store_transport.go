@@ -19,7 +19,7 @@ import (
 type transport struct {
 	set        *CombinedStore
 	onResponse func(store int, err error, nested []Vote) // called for every response; may be nil
-	report     func(recovery.Notice)                     // receives advice about failed counter scans; may be nil
+	reader     recovery.CeilingReader                    // makes the scans of a recovery, with the limits of each request
 }
 
 // Send calls a store and waits for the response. If the store ignores ctx, only this goroutine blocks.
@@ -58,7 +58,8 @@ func (t *transport) call(ctx context.Context, s Store, r *core.Request) (a core.
 			a, err = storeAdapter{s}.ReadStep(ctx, *r)
 			break
 		}
-		reader := recovery.CeilingReader{Request: *r, ScanLimit: r.ScanLimit, Report: t.report}
+		reader := t.reader
+		reader.Request, reader.ScanLimit = *r, r.ScanLimit
 		reader.Request.Limit -= r.ScanLimit
 		a, err = reader.Read(ctx, storeAdapter{s})
 	case core.ReadSets:

@@ -203,6 +203,7 @@ type StepReading struct {
 	Overdue    time.Duration // time since that period elapsed, if known
 	Unused     bool          // in quarantine, and the server proves that none of its votes can still be held
 	Clock      int64         // the store's clock as a token; 0 if the store does not support ceilings
+	Claimed    bool          // the scan was omitted, because another client is scanning for the same recovery
 	Ceiling    int64         // above every stored counter; 0 if the counters were not scanned
 }
 

@@ -79,3 +79,75 @@ func TestRefillOfAnUnusedSpare(t *testing.T) {
 		}
 	}
 }
+
+// raiseOf runs the recovery of store 0 of three until it raises that store. read returns the reading of
+// another store, or false if that store is down.
+func raiseOf(t *testing.T, read func(f *core.Recovery, now time.Duration, store int) (core.StepReading, bool)) (core.RaiseRequest, time.Duration) {
+	f := core.NewRecovery(core.RecoveryConfig{
+		Rule: core.Majority(3), CallLimit: time.Second, ScanLimit: core.ScanLimit, Request: core.Request{MaxTTL: time.Minute},
+	})
+	f.Start(0)
+	for now := clock.Instant(0); now < clock.Instant(time.Hour); now = f.Next() {
+		f.Wake(now)
+		for calls := f.Calls(); len(calls) > 0; calls = f.Calls() {
+			for _, c := range calls {
+				if c.Req.Verb == core.Raise {
+					return c.Req.Raise, time.Duration(now)
+				}
+				a := core.Response{Outcome: core.Granted, Step: core.StepReading{Quarantine: "q", Over: true, Clock: 1}}
+				if c.Store != 0 {
+					var up bool
+					if a.Step, up = read(f, time.Duration(now), c.Store); !up {
+						a = core.Response{Outcome: core.Unknown}
+					}
+				}
+				f.OnResponse(now, c.Store, c.Seq, a)
+			}
+		}
+	}
+	t.Fatal("the store stays in quarantine")
+	return core.RaiseRequest{}, 0
+}
+
+func TestRecoveryNeverRaisesBelowAStoreWhoseScanWasClaimed(t *testing.T) {
+	const exact, endOfStep = 7<<core.StepBits + 100, 8 << core.StepBits
+	claimed := core.StepReading{Step: 7, Clock: 1, Claimed: true}
+	scanned := core.StepReading{Step: 7, Clock: 1, Ceiling: exact}
+	for name, tc := range map[string]struct {
+		read         func(f *core.Recovery, now time.Duration, store int) (core.StepReading, bool)
+		ceiling      int64
+		after, until time.Duration
+	}{
+		"the claim expires": {
+			read: func(_ *core.Recovery, now time.Duration, _ int) (core.StepReading, bool) {
+				if now < 3*time.Second {
+					return claimed, true
+				}
+				return scanned, true
+			},
+			ceiling: exact, after: 3 * time.Second, until: 4 * time.Second,
+		},
+		"claims keep arriving": {
+			read: func(f *core.Recovery, now time.Duration, _ int) (core.StepReading, bool) {
+				if f.MayYield(clock.Instant(now)) {
+					return claimed, true
+				}
+				return scanned, true
+			},
+			ceiling: exact, after: 2 * core.ScanLimit, until: 2*core.ScanLimit + time.Second,
+		},
+		"a store fails before it is scanned": {
+			read: func(_ *core.Recovery, now time.Duration, store int) (core.StepReading, bool) {
+				if now == 0 {
+					return claimed, true
+				}
+				return scanned, store == 1
+			},
+			ceiling: endOfStep, after: time.Minute, until: time.Minute + time.Second,
+		},
+	} {
+		if raise, at := raiseOf(t, tc.read); raise.Ceiling != tc.ceiling || at < tc.after || at > tc.until {
+			t.Errorf("%s: raised to %d after %v, want %d after %v to %v", name, raise.Ceiling, at, tc.ceiling, tc.after, tc.until)
+		}
+	}
+}

@@ -23,7 +23,7 @@ func TestCeilingIsAboveTheHighestCounter(t *testing.T) {
 			f := newFixture(t)
 			s := f.stores[0]
 			s.scan = func() (int64, error) { return tc.scan(s) }
-			a, err := CeilingReader{f.Request, time.Second, f.Report}.Read(t.Context(), s)
+			a, err := CeilingReader{Request: f.Request, ScanLimit: time.Second, Report: f.Report}.Read(t.Context(), s)
 			if err != nil || a.Step.Ceiling != tc.ceiling || len(f.notices) != tc.notices {
 				t.Errorf("%s: ceiling %d, %v, %d notices; want %d and %d notices", name, a.Step.Ceiling, err, len(f.notices), tc.ceiling, tc.notices)
 			}
@@ -36,7 +36,7 @@ func TestNestedSetIsQuarantinedOnlyIfQuorumLostData(t *testing.T) {
 		f := newFixture(t)
 		set := &fakeStore{name: "set", rule: f.Set.Rule, members: f.Stores}
 		read := func() (core.Response, error) {
-			return CeilingReader{f.Request, time.Second, nil}.Read(t.Context(), set)
+			return CeilingReader{Request: f.Request, ScanLimit: time.Second}.Read(t.Context(), set)
 		}
 		f.stores[0].step.Quarantine = "q"
 		if a, err := read(); err != nil || a.Step.Quarantine != "" || a.Step.Step != 5 {

@@ -25,6 +25,8 @@ type record struct {
 	EmptyAt  time.Time  `json:"empty_at,omitzero"`  // replaces LostAt if no store had a value; see Health
 	RaisedAt time.Time  `json:"raised_at,omitzero"` // see Set.KeepComplete
 	Check    emptyCheck `json:"empty_check,omitzero"`
+
+	Claims map[string]claim `json:"claims,omitempty"` // by task
 }
 
 // progress is valid only for the epoch with its Base, but see [restoration.storedWait].

@@ -31,7 +31,7 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	// Data loss in an opened set also requires a restoration, and no client may be running to do it.
 	mayHelp := func(i int) bool { return v.complete(i) || !v.responded(i) }
 	if !s.covers(from, v.complete) || !s.covers(s.WriteQuorum(ctx), mayHelp) {
-		if err := s.restore(ctx, func() bool { return false }); err != nil {
+		if err := s.restoreInTurn(ctx, func() bool { return false }, nil); err != nil {
 			return err
 		}
 		v = s.survey(ctx)
