@@ -22,6 +22,8 @@ type process struct {
 	blind       atomic.Bool   // its queries for the stage fail, which excuses nothing either
 	floor       int64         // the lowest token that its acquisitions request
 	onStage     func()        // if set, called when one of its requests changes the stage of a store
+
+	wrap func(id int, store fullStore) fullStore // if set, replaces each store behind its links
 }
 
 func (s *simulation) newProcess(r *random, role string) *process {

@@ -53,7 +53,7 @@ var ownTally tally
 
 // add counts a finished run. If its seed is new, the tally takes over its misses, so that they do not fail the test.
 func (t *tally) add(s *simulation, newSeed bool) {
-	if s.ticks { // it cannot have a miss, and would only dilute the rate
+	if s.ticks || s.fleet { // it cannot have a miss, and would only dilute the rate
 		return
 	}
 	if s.strict {
