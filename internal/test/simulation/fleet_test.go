@@ -131,12 +131,13 @@ func (f *fleet) writeValues() {
 
 // runClient takes free locks until ctx is done, and replaces its process whenever that ends.
 func (f *fleet) runClient(ctx context.Context, r *random, ignoresClaims bool) {
+	longestPause := time.Duration(f.clients) * time.Second / 4 // the fleet makes about eight calls a second
 	for ctx.Err() == nil {
 		p := f.newProcess(r, "client")
 		alive, exit := context.WithCancel(ctx)
 		p.wrap = func(id int, s fullStore) fullStore { return &fleetStore{s, f, p, id, exit, ignoresClaims} }
 		l := p.newLocker(f.initial)
-		for calls := 0; (calls == 0 || !f.shortLived) && sleep(alive, r.upTo(time.Second)); calls++ {
+		for calls := 0; (calls == 0 || !f.shortLived) && sleep(alive, r.upTo(longestPause)); calls++ {
 			err := l.Do(context.Background(), p.name, func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(0))
 			if err != nil && !f.isVictim(p) {
 				f.fail("error/lock during a recovery", "%v: %v", p, err)
@@ -219,8 +220,9 @@ func (f *fleet) checkWork() {
 	if f.mishap != noMishap {
 		allowed = 3
 	}
+	const batch = 128 // a client that takes over from a short-lived one may have missed its last checkpoint
 	others := len(f.initial.stores.ids()) - 1
-	if float64(f.scans) > allowed*float64(others) || float64(f.reads) > allowed*float64(f.values) {
+	if float64(f.scans) > allowed*float64(others) || float64(f.reads) > max(allowed*float64(f.values), float64(f.values+batch)) {
 		f.fail("waste/recovery", "%d scans of %d stores and %d copies of %d values, after %s", f.scans, others, f.reads, f.values, f.mishap)
 	}
 }
