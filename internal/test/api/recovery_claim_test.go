@@ -1,0 +1,283 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+// takeoverLimit is how long a claimant that has failed may delay a recovery.
+const takeoverLimit = 5 * time.Second
+
+// fleetLink is one process's link to a server that also has many unrelated keys.
+type fleetLink struct {
+	*memstore.Store
+	scanTime   time.Duration
+	valueTime  time.Duration // of each request for a value
+	emptyPages int           // precede the values in a listing
+	killed     *atomic.Bool  // the process can send no more requests; may be nil
+}
+
+var errKilled = errors.New("the process was killed")
+
+func (s *fleetLink) travel(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if s.killed != nil && s.killed.Load() {
+		return errKilled
+	}
+	return nil
+}
+
+func (s *fleetLink) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
+	if err := s.travel(ctx, 0); err != nil {
+		return quorum.Step{}, err
+	}
+	return s.Store.ReadStep(ctx, r)
+}
+
+func (s *fleetLink) HighestCounter(ctx context.Context, r quorum.Request) (int64, error) {
+	if err := s.travel(ctx, s.scanTime); err != nil {
+		return 0, err
+	}
+	return s.Store.HighestCounter(ctx, r)
+}
+
+func (s *fleetLink) SwapValue(ctx context.Context, r quorum.Request, old, put string) (string, bool, error) {
+	if err := s.travel(ctx, s.valueTime); err != nil {
+		return "", false, err
+	}
+	return s.Store.SwapValue(ctx, r, old, put)
+}
+
+func (s *fleetLink) ListValues(ctx context.Context, r quorum.Request, from string) (quorum.Page, error) {
+	if s.emptyPages == 0 {
+		return s.Store.ListValues(ctx, r, from)
+	}
+	if err := s.travel(ctx, 10*time.Millisecond); err != nil {
+		return quorum.Page{}, err
+	}
+	if page, _ := strconv.Atoi(from); page < s.emptyPages {
+		return quorum.Page{Next: strconv.Itoa(page + 1)}, nil
+	}
+	return s.Store.ListValues(ctx, r, "")
+}
+
+// fleetClient returns a client that has used a lock, and has thereby noticed any quarantine. The last link
+// applies to the remaining stores.
+func (b *bed) fleetClient(links ...fleetLink) *quorum.Locker {
+	var members []quorum.Store
+	for i, m := range b.memory {
+		link := links[min(i, len(links)-1)]
+		link.Store = m
+		members = append(members, &link)
+	}
+	l := b.lockerOf(mustCombine(b.t, quorum.Consensus(), members...))
+	_ = l.Do(b.t.Context(), fmt.Sprint("job ", time.Now().UnixNano()), func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(0))
+	return l
+}
+
+// restartAndWait restarts stores without their data, and lets the quarantine elapse while no client is running.
+func (b *bed) restartAndWait(stores ...int) {
+	b.restart(false, stores...)
+	b.status()
+	time.Sleep(time.Minute + time.Second)
+}
+
+// startShortJobs starts a process at every interval that takes a lock and exits, until stop is called.
+func (b *bed) startShortJobs(interval time.Duration, link fleetLink) (stop func()) {
+	var jobs sync.WaitGroup
+	var stopped atomic.Bool
+	jobs.Go(func() {
+		for ; !stopped.Load(); time.Sleep(interval) {
+			jobs.Go(func() {
+				link := link
+				link.killed = new(atomic.Bool)
+				l := b.fleetClient(link)
+				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+				defer cancel()
+				_ = l.Close(ctx)
+				link.killed.Store(true)
+			})
+		}
+	})
+	return func() {
+		stopped.Store(true)
+		jobs.Wait()
+	}
+}
+
+// timeUntil returns how long it takes for done to return true, up to two minutes.
+func timeUntil(done func() bool) time.Duration {
+	start := time.Now()
+	for !done() && time.Since(start) < 2*time.Minute {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return time.Since(start)
+}
+
+func (b *bed) timeUntilComplete(store int) time.Duration {
+	return timeUntil(func() bool { return b.valuesComplete(store) })
+}
+
+// Nothing fails here. Each short job exits before its scan has finished.
+func TestShortJobsDoNotKeepALongLivedClientFromScanning(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		link := fleetLink{scanTime: 3 * time.Second}
+		b.runJobs(1)
+		b.restartAndWait(0)
+		defer b.startShortJobs(170*time.Millisecond, link)()
+		time.Sleep(50 * time.Millisecond)
+		b.fleetClient(link)
+		within(t, "the recovery", b.timeUntilComplete(0), 0, link.scanTime+takeoverLimit)
+	})
+}
+
+// Nothing fails here either. No job lives long enough to reach the limit on its wait for claims.
+func TestShortJobsDoNotKeepLongerJobsFromScanning(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		link := fleetLink{scanTime: 3 * time.Second}
+		b.runJobs(1)
+		b.restartAndWait(0)
+		defer b.startShortJobs(170*time.Millisecond, link)()
+		time.Sleep(50 * time.Millisecond)
+		took := timeUntil(func() bool {
+			l := b.fleetClient(link)
+			time.Sleep(5 * time.Second)
+			_ = l.Close(t.Context())
+			return b.valuesComplete(0)
+		})
+		within(t, "the recovery", took, 0, 20*time.Second)
+	})
+}
+
+// Each job lives long enough for a scan, unless it has first waited for a claim.
+func TestShortJobsRecoverAStoreAfterOneClaimantIsKilled(t *testing.T) {
+	const scanTime = 1500 * time.Millisecond
+	for interval := 100 * time.Millisecond; interval <= time.Second; interval += 110 * time.Millisecond {
+		t.Run(interval.String(), func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Minute)
+				b.runJobs(1)
+				b.restartAndWait(0)
+				killed := new(atomic.Bool)
+				b.fleetClient(fleetLink{scanTime: scanTime, killed: killed})
+				time.Sleep(100 * time.Millisecond)
+				killed.Store(true)
+				defer b.startShortJobs(interval, fleetLink{scanTime: scanTime})()
+				within(t, "the recovery", b.timeUntilComplete(0), 0, scanTime+takeoverLimit)
+			})
+		})
+	}
+}
+
+func TestClaimantKilledLateInItsScanDelaysTheRecoveryByFiveSecondsAtMost(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		const scanTime = 4 * time.Second
+		b.runJobs(1)
+		b.restartAndWait(0)
+		killed := new(atomic.Bool)
+		b.fleetClient(fleetLink{scanTime: scanTime, killed: killed})
+		time.Sleep(10 * time.Millisecond)
+		b.fleetClient(fleetLink{scanTime: scanTime})
+		time.AfterFunc(3500*time.Millisecond, func() { killed.Store(true) })
+		within(t, "the recovery", b.timeUntilComplete(0), 0, scanTime+takeoverLimit)
+	})
+}
+
+func TestHungScanOfOneClientDoesNotMakeTokensSkipAhead(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		b.runJobs(1)
+		b.restartAndWait(0)
+		b.fleetClient(fleetLink{scanTime: time.Hour})
+		time.Sleep(10 * time.Millisecond)
+		b.fleetClient(fleetLink{scanTime: 3500 * time.Millisecond})
+		b.timeUntilComplete(0)
+		step, err := b.memory[0].ReadStep(t.Context(), b.request(""))
+		if lead := time.Duration(step.Base-step.Clock) * time.Second / 223_000; err != nil || lead > time.Second {
+			t.Errorf("the tokens are %v ahead of the clock, although one client could scan; error: %v", lead, err)
+		}
+	})
+}
+
+// The claimant is close to the recovering store, but its links to the other stores are slow.
+func TestClaimantWithSlowSourcesDoesNotHoldUpTheCopy(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		near, far := fleetLink{valueTime: time.Millisecond}, fleetLink{valueTime: 400 * time.Millisecond}
+		b.runJobs(2000)
+		b.restartAndWait(0)
+		b.fleetClient(near, far)
+		time.Sleep(3 * time.Second)
+		b.fleetClient(near)
+		within(t, "the copy", b.timeUntilComplete(0), 0, takeoverLimit)
+	})
+}
+
+// Only the client that ends the quarantines knows that the empty stores are not new. Another client
+// starts just after that, and is the first to list the values.
+func TestLossOfAllValuesIsReportedIfAnotherClientClaimsTheCopy(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		b.runJobs(1)
+		b.restart(false, 0, 1, 2)
+		b.fleetClient(fleetLink{emptyPages: 100, valueTime: 20 * time.Millisecond})
+		timeUntil(func() bool {
+			for _, m := range b.memory {
+				if step, _ := m.ReadStep(t.Context(), b.request("")); step.Quarantine != "" {
+					return false
+				}
+			}
+			return true
+		})
+		b.fleetClient(fleetLink{emptyPages: 100, valueTime: time.Millisecond})
+		b.timeUntilComplete(0)
+		time.Sleep(10 * time.Second)
+		if ran := b.runJobs(1); ran != 1 || !b.lossReported() {
+			t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
+		}
+	})
+}
+
+// A token is ahead of the clock, as it is after a scan has timed out. A waiting client has read the only
+// other store that knows the token. Then the claimant is killed, and that store loses its data too.
+func TestWaitingClientKeepsTheBoundOfAStoreThatThenLosesItsData(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		b.runJobs(1)
+		r := b.request("k")
+		now, _ := b.memory[0].ReadStep(t.Context(), r)
+		r.Floor, r.Owner.ID[0] = now.Clock+int64(core.StepPeriod.Seconds())*223_000, 1
+		for _, m := range b.memory[:2] {
+			if _, err := m.Acquire(t.Context(), r); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.restartAndWait(0)
+		killed := new(atomic.Bool)
+		b.fleetClient(fleetLink{scanTime: time.Second, killed: killed})
+		time.Sleep(10 * time.Millisecond)
+		killed.Store(true)
+		l := b.fleetClient(fleetLink{scanTime: 100 * time.Millisecond})
+		time.Sleep(time.Second)
+		b.restart(false, 1)
+		b.timeUntilComplete(0)
+		b.acquireAbove(l, "k", r.Floor)
+	})
+}
