@@ -82,7 +82,7 @@ func TestRefillOfAnUnusedSpare(t *testing.T) {
 
 // raiseOf runs the recovery of store 0 of three until it raises that store. read returns the reading of
 // another store, or false if that store is down.
-func raiseOf(t *testing.T, read func(f *core.Recovery, now time.Duration, store int) (core.StepReading, bool)) (core.RaiseRequest, time.Duration) {
+func raiseOf(t *testing.T, read func(now time.Duration, store int) (core.StepReading, bool)) (core.RaiseRequest, time.Duration) {
 	f := core.NewRecovery(core.RecoveryConfig{
 		Rule: core.Majority(3), CallLimit: time.Second, ScanLimit: core.ScanLimit, Request: core.Request{MaxTTL: time.Minute},
 	})
@@ -97,7 +97,7 @@ func raiseOf(t *testing.T, read func(f *core.Recovery, now time.Duration, store 
 				a := core.Response{Outcome: core.Granted, Step: core.StepReading{Quarantine: "q", Over: true, Clock: 1}}
 				if c.Store != 0 {
 					var up bool
-					if a.Step, up = read(f, time.Duration(now), c.Store); !up {
+					if a.Step, up = read(time.Duration(now), c.Store); !up {
 						a = core.Response{Outcome: core.Unknown}
 					}
 				}
@@ -114,12 +114,12 @@ func TestRecoveryNeverRaisesBelowAStoreWhoseScanWasClaimed(t *testing.T) {
 	claimed := core.StepReading{Step: 7, Clock: 1, Claimed: true}
 	scanned := core.StepReading{Step: 7, Clock: 1, Ceiling: exact}
 	for name, tc := range map[string]struct {
-		read         func(f *core.Recovery, now time.Duration, store int) (core.StepReading, bool)
+		read         func(now time.Duration, store int) (core.StepReading, bool)
 		ceiling      int64
 		after, until time.Duration
 	}{
 		"the claim expires": {
-			read: func(_ *core.Recovery, now time.Duration, _ int) (core.StepReading, bool) {
+			read: func(now time.Duration, _ int) (core.StepReading, bool) {
 				if now < 3*time.Second {
 					return claimed, true
 				}
@@ -127,17 +127,20 @@ func TestRecoveryNeverRaisesBelowAStoreWhoseScanWasClaimed(t *testing.T) {
 			},
 			ceiling: exact, after: 3 * time.Second, until: 4 * time.Second,
 		},
-		"claims keep arriving": {
-			read: func(f *core.Recovery, now time.Duration, _ int) (core.StepReading, bool) {
-				if f.MayYield(clock.Instant(now)) {
+		"a store loses its data before it is scanned": {
+			read: func(now time.Duration, store int) (core.StepReading, bool) {
+				switch {
+				case now == 0:
 					return claimed, true
+				case store == 2:
+					return core.StepReading{Clock: 1, Quarantine: "r"}, true
 				}
 				return scanned, true
 			},
-			ceiling: exact, after: 2 * core.ScanLimit, until: 2*core.ScanLimit + time.Second,
+			ceiling: endOfStep, until: time.Second,
 		},
 		"a store fails before it is scanned": {
-			read: func(_ *core.Recovery, now time.Duration, store int) (core.StepReading, bool) {
+			read: func(now time.Duration, store int) (core.StepReading, bool) {
 				if now == 0 {
 					return claimed, true
 				}

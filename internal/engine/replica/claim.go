@@ -5,31 +5,30 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // claim tells other clients that one of them is doing a task of a store's recovery. It is only advice:
 // concurrent recoveries are safe, and clients of earlier releases ignore claims and drop them.
 type claim struct {
-	By    string    `json:"by"`
-	Until time.Time `json:"until"`
-	// Latency is the claimant's best round trip to the store. Only a renewal sets it, so that a
-	// short task never changes hands.
-	Latency time.Duration `json:"latency,omitempty"`
+	By      string        `json:"by"`
+	Until   time.Time     `json:"until"`
+	Turn    int           `json:"turn,omitempty"`    // of a scan: how often it has been claimed
+	Latency time.Duration `json:"latency,omitempty"` // of a copy: the claimant's round trip to its slowest store
 }
 
 const (
-	claimPeriod  = 3 * time.Second
-	claimRenewal = time.Second // the interval between renewals
+	claimPeriod = 3 * time.Second
 	// claimSkew is how far a claimant's clock may be ahead. Beyond that, its claims are ignored,
 	// because they could outlast a crash for any time.
 	claimSkew = time.Second
 
-	// A client takes over from a claimant whose round trip is this much longer than its own.
+	// A client takes over a copy from a claimant whose round trip is this much longer than its own.
 	slowFactor, slowMargin = 4, 20 * time.Millisecond
 )
 
@@ -43,72 +42,91 @@ func (c claim) valid() bool {
 	return left > 0 && left <= claimPeriod+claimSkew
 }
 
-// claimant is one client's attempt to claim one task. It is not safe for concurrent use.
-type claimant struct {
-	store Store
-	task  string
-	id    string
-
-	latency time.Duration // the best round trip so far, or 0
-	heldAt  time.Time     // when hold last made sure of the claim, or zero
+// setClaim records a claim on a task, and removes the claims that have expired.
+func (r *record) setClaim(task string, c claim) {
+	maps.DeleteFunc(r.Claims, func(_ string, old claim) bool { return !old.valid() })
+	if r.Claims == nil {
+		r.Claims = map[string]claim{}
+	}
+	r.Claims[task] = c
 }
 
-// newClaimant returns a claimant for a task of the recovery of store i. All claimants of a Set count as
-// the same client.
-func (s *Set) newClaimant(i int, task string) *claimant {
+// clientID identifies this client in its claims.
+func (s *Set) clientID() string {
 	s.chooseID.Do(func() { s.id = strconv.FormatUint(rand.Uint64(), 36) })
-	return &claimant{store: s.Stores[i], task: task, id: s.id}
+	return s.id
 }
 
-// yieldsTo reports whether a record has a claim of another client that this one must respect. latency is
-// the round trip of the request that read the record.
-func (c *claimant) yieldsTo(r *record, latency time.Duration) bool {
+// ClaimScan claims the scans that end a quarantine of a store, and returns false if this client should
+// leave them to another. A store that cannot record a claim delays nobody.
+//
+// A scan shows no progress and cannot be resumed, so its claim is never renewed. It has at most one
+// successor, which must have waited for it and not be about to exit. After that every client scans, so
+// that clients which hang or exit too early cannot keep a better one waiting.
+func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, waited bool) bool {
+	if w.set.Stores[store] == nil {
+		return true
+	}
+	id, turns := w.set.clientID(), 1
+	if waited && !w.isClosing() {
+		turns = 2
+	}
+	_, err := updateRecord(ctx, w.set.Stores[store], func(r *record) error {
+		last := r.Claims[quarantine]
+		switch {
+		case last.valid() && last.By != id:
+			return errClaimed
+		case last.valid() || last.Turn >= turns:
+			return errUnchanged
+		}
+		r.setClaim(quarantine, claim{By: id, Until: time.Now().Add(claimPeriod), Turn: last.Turn + 1})
+		return nil
+	})
+	return !errors.Is(err, errClaimed)
+}
+
+// copyClaim is one client's claim on a copy, or its attempt to get one.
+type copyClaim struct {
+	store   Store // keeps the claim
+	task    string
+	id      string
+	latency time.Duration // see claim.Latency
+	held    bool
+}
+
+// yieldsTo reports whether a record has a claim of another client that this one must respect.
+func (c *copyClaim) yieldsTo(r record) bool {
 	other := r.Claims[c.task]
-	muchFaster := slowFactor*latency+slowMargin < other.Latency
+	muchFaster := slowFactor*c.latency+slowMargin < other.Latency
 	return other.By != c.id && other.valid() && !muchFaster
 }
 
-func (c *claimant) held() bool { return !c.heldAt.IsZero() }
-
-// hold takes or renews the claim, and returns false if another client has it. A store that cannot
-// record a claim delays nobody. Calls between two renewals send no request.
-func (c *claimant) hold(ctx context.Context) bool {
-	start, renews := time.Now(), c.held()
-	if renews && start.Sub(c.heldAt) < claimRenewal {
-		return true
+// put writes the claim into a record with the given latency, unless another client has it.
+func (c *copyClaim) put(r *record, latency time.Duration) {
+	c.held = !c.yieldsTo(*r)
+	if c.held {
+		r.setClaim(c.task, claim{By: c.id, Until: time.Now().Add(claimPeriod), Latency: latency})
 	}
-	ctx, cancel := context.WithTimeout(ctx, claimPeriod)
-	defer cancel()
+}
+
+// take returns a [claimedError] if another client has the claim. A store that cannot record it delays nobody.
+func (c *copyClaim) take(ctx context.Context) error {
 	_, err := updateRecord(ctx, c.store, func(r *record) error {
-		if took := time.Since(start); c.latency == 0 || took < c.latency {
-			c.latency = took
-		}
-		own := claim{By: c.id, Until: start.Add(claimPeriod)}
-		stored := r.Claims[c.task]
-		switch {
-		case c.yieldsTo(r, c.latency):
+		// The latency is left out until a batch has measured it, because a survey's single sample is unreliable.
+		if c.put(r, 0); !c.held {
 			return errClaimed
-		case stored.By == c.id && own.Until.Sub(stored.Until) < claimRenewal/2:
-			return errUnchanged // a concurrent claimant of this client has just written it
-		case renews:
-			own.Latency = c.latency
 		}
-		claims := map[string]claim{}
-		maps.Copy(claims, r.Claims)
-		maps.DeleteFunc(claims, func(_ string, old claim) bool { return !old.valid() })
-		claims[c.task], r.Claims = own, claims
 		return nil
 	})
 	if errors.Is(err, errClaimed) {
-		c.heldAt = time.Time{}
-		return false
+		return claimedError{c}
 	}
-	c.heldAt = start
-	return true
+	c.held = true
+	return nil
 }
 
-// release lets another client take over immediately. A finished task needs no release.
-func (c *claimant) release(ctx context.Context) {
+// release lets another client take over immediately. A finished copy needs no release.
+func (c *copyClaim) release(ctx context.Context) {
 	_, _ = updateRecord(ctx, c.store, func(r *record) error {
 		if r.Claims[c.task].By != c.id {
 			return errUnchanged
@@ -120,7 +138,7 @@ func (c *claimant) release(ctx context.Context) {
 
 // awaitTurn waits until the store is complete, fails, or has no claim to respect. It returns false if
 // ctx is done or abandon is closed first.
-func (c *claimant) awaitTurn(ctx context.Context, abandon <-chan struct{}) bool {
+func (c *copyClaim) awaitTurn(ctx context.Context, abandon <-chan struct{}) bool {
 	for since := time.Now(); ; {
 		select {
 		case <-time.After(core.ClaimPause(time.Since(since))):
@@ -129,37 +147,69 @@ func (c *claimant) awaitTurn(ctx context.Context, abandon <-chan struct{}) bool 
 		case <-ctx.Done():
 			return false
 		}
-		start := time.Now()
 		a, err := read(ctx, c.store, RecordKey)
-		if r := decodeRecord(a.Value); err != nil || a.Complete || !c.yieldsTo(&r, time.Since(start)) {
+		if err != nil || a.Complete || !c.yieldsTo(decodeRecord(a.Value)) {
 			return true
 		}
 	}
 }
 
-// Claim claims a task of the recovery of a store, and returns false if another client has it. The claim is
-// renewed until stop is called or limit has elapsed, and expires a few seconds later.
-func (w *Worker) Claim(ctx context.Context, store int, task string, limit time.Duration) (stop func(), ok bool) {
-	if w.set.Stores[store] == nil {
-		return func() {}, true
-	}
-	c := w.set.newClaimant(store, task)
-	if !c.hold(ctx) {
-		return nil, false
-	}
-	// Only the pauses use this context, because client libraries may close the connection of a canceled call.
-	renewing, stop := context.WithTimeout(ctx, limit)
-	go func() { // ends with renewing, or when another client has taken over
-		for held := true; held && delay.Sleep(renewing, claimRenewal); {
-			held = c.hold(ctx)
+// claimedError means that another client is making the same copy.
+type claimedError struct{ claim *copyClaim }
+
+func (claimedError) Error() string { return errClaimed.Error() }
+
+// restoreInTurn is like restore, but waits while another client is making progress with the same copy.
+// It returns errClaimed if abandon is closed during that wait.
+func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-chan struct{}) error {
+	for {
+		var claimed claimedError
+		if err := s.restore(ctx, stop); !errors.As(err, &claimed) {
+			return err
 		}
-	}()
-	return stop, true
+		if mayProceed := claimed.claim.awaitTurn(ctx, abandon); !mayProceed {
+			return errClaimed
+		}
+	}
 }
 
-// Release gives up a task that [Worker.Claim] has claimed.
-func (w *Worker) Release(ctx context.Context, store int, task string) {
-	if w.set.Stores[store] != nil {
-		w.set.newClaimant(store, task).release(ctx)
+// runClaimed calls run, and gives up its claim if the copy is unfinished.
+func (r *restoration) runClaimed(ctx context.Context, stop func() bool) error {
+	v := r.states
+	// Clients may order the stores differently, and must choose the same record.
+	r.claimAt = slices.MinFunc(r.targets, func(i, j int) int { return strings.Compare(r.Stores[i].Name(), r.Stores[j].Name()) })
+	r.claim = &copyClaim{store: r.Stores[r.claimAt], task: r.task(), id: r.clientID()}
+	for _, i := range v.filter(v.responded) {
+		r.claim.latency = max(r.claim.latency, v[i].roundTrip)
 	}
+	err := r.run(ctx, stop)
+	if err == nil {
+		return nil
+	}
+	if r.claim.held && v.responded(r.claimAt) {
+		r.claim.release(ctx)
+	}
+	return r.explain(err, v)
+}
+
+// task identifies the copy by the stores that take part in it. A client never waits for one that
+// reaches other stores, which might lack the last copy of a value.
+func (r *restoration) task() string {
+	var stores []string
+	for _, i := range r.states.filter(r.states.responded) {
+		st := r.states[i]
+		stores = append(stores, digest(r.Stores[i].Name(), st.Base, st.Quarantined, st.complete))
+	}
+	slices.Sort(stores)
+	return digest(stores, r.covered)
+}
+
+// needsClaim reports whether the client must have the claim to copy a round's keys. found says whether
+// any store is known to have had a value.
+func (r *restoration) needsClaim(pages round, found bool) bool {
+	short := len(pages.keys) <= concurrency && pages.last // these keys take no longer to copy than to claim
+	// Only a client that has ended the quarantines can tell a total loss from a new set, so it must
+	// reach the end of the listing itself.
+	mayFindNothing := !r.covered && !found
+	return !short && !mayFindNothing
 }

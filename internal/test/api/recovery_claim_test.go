@@ -146,7 +146,7 @@ func TestShortJobsDoNotKeepALongLivedClientFromScanning(t *testing.T) {
 	})
 }
 
-// Nothing fails here either. No job lives long enough to reach the limit on its wait for claims.
+// Nothing fails here either, and every client is short-lived.
 func TestShortJobsDoNotKeepLongerJobsFromScanning(t *testing.T) {
 	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
 		defer time.Sleep(time.Minute)

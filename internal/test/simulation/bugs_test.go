@@ -63,7 +63,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "restoration-copies-no-values",
-		edits:   []edit{{"internal/engine/replica/restore.go", "r.copyBatch(ctx, v, batch, r.targets)", "if !BUG { r.copyBatch(ctx, v, batch, r.targets) }"}},
+		edits:   []edit{{"internal/engine/replica/restore.go", "r.claim.latency = r.copyBatch(ctx, v, batch, r.targets)", "if !BUG { r.claim.latency = r.copyBatch(ctx, v, batch, r.targets) }"}},
 		symptom: "^safety/(archive lost|stale|tick)",
 		strict:  true,
 		seeds:   []uint64{33, 48, 54, 63},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,15 +45,11 @@ const (
 	claimantCrashes mishap = "the claimant crashes"
 	claimantExits   mishap = "the claimant exits"
 	claimantFreezes mishap = "the claimant freezes"
-	claimantStalls  mishap = "the claimant stalls" // its scans or copies hang, but it can renew its claim
+	claimantStalls  mishap = "the claimant stalls" // its scans or copies hang, but it can reach the record
 	claimsIgnored   mishap = "a client of an earlier release takes part"
 )
 
-const (
-	takeoverLimit = 5 * time.Second
-	// A hung scan looks like a long one, so its claim is renewed for a while.
-	hungScanLimit = 9 * time.Second
-)
+const takeoverLimit = 5 * time.Second
 
 // fleet is the clients that recover a store.
 type fleet struct {
@@ -62,6 +59,9 @@ type fleet struct {
 	scanTime   time.Duration
 	shortLived bool // each process makes one call
 	mishap     mishap
+
+	firstClaimant atomic.Pointer[process] // of the scans
+	firstRaiser   atomic.Pointer[process]
 
 	state     sync.Mutex
 	countdown map[bool]int // the scans (true) or copies (false) until the mishap
@@ -180,10 +180,6 @@ func (f *fleet) noteWork(s *fleetStore, scan bool) {
 		s.exit()
 	case claimantFreezes:
 		s.process.clock.pause(f.faultRandom.upTo(3 * takeoverLimit))
-	case claimantStalls:
-		if scan {
-			f.deadline = f.now() + hungScanLimit
-		}
 	}
 }
 
@@ -222,7 +218,11 @@ func (f *fleet) checkWork() {
 	}
 	const batch = 128 // a client that takes over from a short-lived one may have missed its last checkpoint
 	others := len(f.initial.stores.ids()) - 1
-	if float64(f.scans) > allowed*float64(others) || float64(f.reads) > max(allowed*float64(f.values), float64(f.values+batch)) {
+	claimantFailed := f.mishap != noMishap || f.firstClaimant.Load() != f.firstRaiser.Load() // it may have been about to exit
+	allMayScan := claimantFailed && f.shortLived && f.firstClaimant.Load() != nil            // a client that is about to exit does not become the successor
+	tooManyScans := !allMayScan && float64(f.scans) > allowed*float64(others)
+	tooManyCopies := float64(f.reads) > max(allowed*float64(f.values), float64(f.values+batch))
+	if tooManyScans || tooManyCopies {
 		f.fail("waste/recovery", "%d scans of %d stores and %d copies of %d values, after %s", f.scans, others, f.reads, f.values, f.mishap)
 	}
 }
@@ -251,6 +251,11 @@ func (s *fleetStore) HighestCounter(ctx context.Context, r quorum.Request) (int6
 	return s.fullStore.HighestCounter(ctx, r)
 }
 
+func (s *fleetStore) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
+	s.fleet.firstRaiser.CompareAndSwap(nil, s.process)
+	return s.fullStore.Raise(ctx, r, o)
+}
+
 var storedClaims = regexp.MustCompile(`,"claims":\{.*\}\}\}`)
 
 func withoutClaims(record string) string { return storedClaims.ReplaceAllString(record, "}") }
@@ -265,7 +270,11 @@ func (s *fleetStore) SwapValue(ctx context.Context, r quorum.Request, old, put s
 	if r.Key != replica.RecordKey && s.stalls() {
 		return "", false, hang(ctx)
 	}
-	return s.fullStore.SwapValue(ctx, r, old, put)
+	now, complete, err := s.fullStore.SwapValue(ctx, r, old, put)
+	if now == put && storedClaims.MatchString(put) {
+		s.fleet.firstClaimant.CompareAndSwap(nil, s.process)
+	}
+	return now, complete, err
 }
 
 // swapWithoutClaims hides the claims in the record from the client, and drops them when it writes.
