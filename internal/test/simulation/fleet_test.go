@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -258,6 +259,12 @@ func (s *fleetStore) Raise(ctx context.Context, r quorum.Request, o quorum.Raise
 
 var storedClaims = regexp.MustCompile(`,"claims":\{.*\}\}\}`)
 
+// recordText returns a stored record without its version and expiry.
+func recordText(value string) string {
+	_, text, _ := strings.Cut(value, "{")
+	return text
+}
+
 func withoutClaims(record string) string { return storedClaims.ReplaceAllString(record, "}") }
 
 func (s *fleetStore) SwapValue(ctx context.Context, r quorum.Request, old, put string) (string, bool, error) {
@@ -283,8 +290,9 @@ func (s *fleetStore) swapWithoutClaims(ctx context.Context, r quorum.Request, ol
 	switch {
 	case err != nil || old == put || withoutClaims(stored) != withoutClaims(old):
 		return withoutClaims(stored), complete, err
-	case withoutClaims(put) != put: // such a client would not write a claim
+	case recordText(withoutClaims(put)) == recordText(withoutClaims(stored)): // such a client would not have written
 		return put, complete, nil
 	}
-	return s.fullStore.SwapValue(ctx, r, stored, put)
+	_, complete, err = s.fullStore.SwapValue(ctx, r, stored, withoutClaims(put))
+	return put, complete, err
 }
