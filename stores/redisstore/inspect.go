@@ -75,7 +75,7 @@ func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, er
 
 var _ quorum.Lister = (*Store)(nil)
 
-// scannedKeys is the COUNT of a SCAN, which includes unrelated keys. It takes the server about 100 µs.
+// scannedKeys is the COUNT of a SCAN, which includes unrelated keys. Such a SCAN takes the server about 1 ms.
 const scannedKeys = 1000
 
 // List implements [quorum.Lister]. A page is one SCAN iteration, so it is often empty if the
