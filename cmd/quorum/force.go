@@ -69,7 +69,7 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 		return err
 	}
 	name, holders := view.Printable(key), heldBy(status)
-	if used := s.slots(ctx, key); used.Held > 0 {
+	if used, _ := s.slots(ctx, key); used.Held > 0 {
 		if status.Verdict == quorum.VerdictFree {
 			return exit.Usagef("nothing was released, because %s", slotAdvice(name, used))
 		}

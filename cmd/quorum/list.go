@@ -54,25 +54,26 @@ Exit codes:
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 			defer cancel()
-			list, err := s.List(ctx, limit)
+			list, err := listWithProgress(ctx, s.Locker, limit, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
 			if asJSON {
-				err = printListJSON(cmd.OutOrStdout(), list)
+				err = printListJSON(cmd.OutOrStdout(), list.Listing)
 			} else {
-				err = printList(cmd.OutOrStdout(), wordingFor(cmd.OutOrStdout()), list)
+				err = printList(cmd.OutOrStdout(), wordingFor(cmd.OutOrStdout()), list.Listing)
 			}
 			if err != nil {
 				return err
 			}
-			if ctx.Err() != nil && !list.Complete {
+			if list.TimedOut {
 				message(cmd.ErrOrStderr(), "listing timed out after %v; increase --wait", wait)
 				return exit.Silent(exit.Outage)
 			}
-			return listResult(list, limit, cmd.ErrOrStderr())
+			return listResult(list.Listing, limit, cmd.ErrOrStderr())
 		},
 	}
+	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().IntVar(&limit, "max", 1000, "maximum number of locks to list; 0 lists all")

@@ -3,7 +3,7 @@
 //
 // Each subcommand is in the files that begin with its name, except demo and sim, which are internal
 // packages. The other files are shared: flags.go parses common flags, session.go opens stores and
-// manages locks, reporter.go reports events, and causes.go and advice.go explain errors.
+// manages locks, scan.go lists them, reporter.go reports events, and causes.go and advice.go explain errors.
 package main
 
 import (

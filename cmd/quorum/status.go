@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,13 +15,11 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
 func newStatus() *cobra.Command {
 	var stores storeFlags
-	var asJSON bool
-	var spare int
+	var query statusQuery
 	cmd := &cobra.Command{
 		Use:   "status [flags] [KEY]",
 		Short: "Show quorum health or the holder of a lock",
@@ -38,6 +37,7 @@ status also shows how many more store failures the quorum tolerates. A restarted
 once it can vote and its values, including completed --once jobs, have been restored. With
 --spare, status spends up to 30 seconds restoring them, and the next call resumes the work.
 --spare also requires that KEY, or without KEY every held lock, survives those failures.
+It lists the locks for up to five minutes, and fails if it cannot check them all.
 Before you restart the next server, wait for this to succeed: quorum status --spare 1
 
 Scripts should use the exit code or --json. If the output is not a terminal, the verdict,
@@ -46,7 +46,8 @@ columns and state words do not change between releases.
 Exit codes:
   0    a quorum is available; with KEY, the lock is free
   64   usage error
-  69   too few stores are available for locks or --once jobs; with KEY, the state is unknown
+  69   too few stores are available for locks or --once jobs; with KEY, the state is unknown;
+       with --spare, too few stores may fail, or the held locks could not be checked
   70   other error
   75   KEY is held, or all of its slots are
   78   store configuration mismatch`,
@@ -65,34 +66,53 @@ Exit codes:
 				return err
 			}
 			defer s.close(cmd.Context())
-			var wait time.Duration
-			if cmd.Flags().Changed("spare") {
-				wait = scaled(restoreWait, s.callLimit)
+			if len(args) > 0 {
+				query.key = args[0]
 			}
-			var status *quorum.Status
-			if len(args) == 0 {
-				status, err = s.showOverview(cmd.Context(), wait, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
-			} else {
-				status, err = s.showStatus(cmd.Context(), args[0], wait, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
-			}
-			switch {
-			case status == nil || !cmd.Flags().Changed("spare"):
-				return err
-			case status.Spare < spare:
-				return exit.Silent(exit.Outage)
-			}
-			return nil
+			query.checksSpare = cmd.Flags().Changed("spare")
+			return s.answerStatus(cmd.Context(), query, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
+	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().IntVar(&spare, "spare", 0, "exit 0 if the quorum tolerates this many more store failures, otherwise 69, whether or not KEY is held")
+	cmd.Flags().BoolVar(&query.asJSON, "json", false, "print JSON")
+	cmd.Flags().IntVar(&query.spare, "spare", 0, "exit 0 if the quorum tolerates this many more store failures, otherwise 69, whether or not KEY is held")
 	return cmd
 }
 
-// restoreWait bounds how long status --spare waits for values to be restored.
-const restoreWait = 30 * time.Second
+// statusQuery is the command line of quorum status.
+type statusQuery struct {
+	key         string // empty for the overview
+	asJSON      bool
+	checksSpare bool // --spare was given
+	spare       int
+}
+
+// answerStatus prints the status. Its error sets the exit code.
+func (s *session) answerStatus(ctx context.Context, query statusQuery, stdout, stderr io.Writer) (err error) {
+	var status *quorum.Status
+	if query.key == "" {
+		status, err = s.showOverview(ctx, query, stdout, stderr)
+	} else {
+		status, err = s.showStatus(ctx, query.key, s.restoreWait(query), query.asJSON, stdout, stderr)
+	}
+	switch {
+	case status == nil || !query.checksSpare:
+		return err
+	case status.Spare < query.spare:
+		return exit.Silent(exit.Outage)
+	}
+	return nil
+}
+
+// restoreWait returns how long status waits for values to be restored.
+func (s *session) restoreWait(query statusQuery) time.Duration {
+	if !query.checksSpare {
+		return 0
+	}
+	return scaled(30*time.Second, s.callLimit)
+}
 
 // inspectRestored repeats Inspect for up to wait while values are being restored. Inspect itself
 // blocks during a recovery, so the loop needs no pause.
@@ -118,14 +138,20 @@ func (s *session) showStatus(ctx context.Context, key string, wait time.Duration
 	}
 	var used slots
 	if status.Verdict == quorum.VerdictFree {
-		used = s.slots(ctx, key)
+		var count *quorum.Status
+		if used, count = s.slots(ctx, key); used.Count == 0 && count != nil && count.Verdict == quorum.VerdictUnknown {
+			markUnknown(status, count) // the key may be a full semaphore
+		}
 	}
 	if used.Count > 0 && used.Held == used.Count {
 		status.Verdict = quorum.VerdictHeld
 	}
 	var done []string
 	if status.Verdict != quorum.VerdictUnknown {
-		done, _ = s.Ticks(ctx, key) // empty if the stores do not support values
+		// Other errors mean that the key cannot have ticks. A negative Spare is reported below.
+		if done, err = s.Ticks(ctx, key); errors.Is(err, quorum.ErrNoQuorum) && status.Spare >= 0 {
+			message(stderr, "warning: completed --once jobs are not shown: %v; run quorum doctor", err)
+		}
 	}
 	if asJSON {
 		err = printJSON(stdout, status, used, done)
@@ -221,62 +247,29 @@ func printErrors(w io.Writer, words view.Wording, status *quorum.Status) {
 	}
 }
 
-const (
-	maxCountedLocks = 1000            // the maximum number of locks that the overview counts
-	countTimeout    = 3 * time.Second // the timeout for counting them
-)
-
-// leastSpare returns the status of the listed lock that survives the fewest store failures, or
-// overall if none survives fewer than the set itself.
-func (s *session) leastSpare(ctx context.Context, overall *quorum.Status, list *quorum.Listing) *quorum.Status {
-	ctx, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
-	defer cancel()
-	for _, listed := range list.Names {
-		if overall.Spare <= 0 || !view.LacksVotes(listed) {
-			continue
-		}
-		status, err := s.Inspect(writeprobe.Skip(ctx), listed.Key)
-		if err != nil || ctx.Err() != nil {
-			break
-		}
-		if status.Spare < overall.Spare {
-			overall = status
-		}
-	}
-	return overall
-}
-
 // showOverview implements quorum status without a key: it shows whether a quorum is available and,
-// if not, why. The status is returned even with an error that sets the exit code.
-func (s *session) showOverview(ctx context.Context, wait time.Duration, asJSON bool, stdout, stderr io.Writer) (*quorum.Status, error) {
-	status, err := s.inspectRestored(ctx, "quorum", wait) // any key shows which stores vote
+// if not, why. The status is returned even with an error that sets the exit code, unless the locks
+// could not be checked.
+func (s *session) showOverview(ctx context.Context, query statusQuery, stdout, stderr io.Writer) (*quorum.Status, error) {
+	o, err := s.readOverview(ctx, query, stderr)
 	if err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
-	defer cancel()
-	list, err := s.List(limited, maxCountedLocks)
-	if err != nil {
-		return nil, err
-	}
-	if wait > 0 { // --spare
-		status = s.leastSpare(ctx, status, list)
-	}
-	if asJSON {
-		err = printOverviewJSON(stdout, status, list)
+	if query.asJSON {
+		err = printOverviewJSON(stdout, o.status, o.list.Listing)
 	} else {
-		err = printOverview(stdout, s.statusWording(ctx, wordingFor(stdout), status), status, list)
+		err = printOverview(stdout, s.statusWording(ctx, wordingFor(stdout), o.status), o)
 	}
-	if err == nil && !asJSON && isTerminal(stdout) {
-		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote(view.Locks(list), s.set.maxTTL))
+	if err == nil && !query.asJSON && isTerminal(stdout) {
+		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote(view.Locks(o.list.Listing), s.set.maxTTL))
 	}
-	if err != nil {
+	if err = cmp.Or(err, o.unchecked); err != nil {
 		return nil, err
 	}
-	if status.Spare >= 0 {
-		return status, nil
+	if o.status.Spare >= 0 {
+		return o.status, nil
 	}
-	return status, s.unknownStatusError(ctx, status, stderr)
+	return o.status, s.unknownStatusError(ctx, o.status, stderr)
 }
 
 // unknownStatusError returns the exit code for an unknown status, and prints advice about a mismatch
@@ -293,7 +286,8 @@ func (s *session) unknownStatusError(ctx context.Context, status *quorum.Status,
 }
 
 // printOverview prints the status of the stores.
-func printOverview(w io.Writer, words view.Wording, status *quorum.Status, list *quorum.Listing) error {
+func printOverview(w io.Writer, words view.Wording, o overview) error {
+	status := o.status
 	fmt.Fprintln(w, words.Availability(status))
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, store := range status.Stores {
@@ -302,10 +296,13 @@ func printOverview(w io.Writer, words view.Wording, status *quorum.Status, list 
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintln(w, words.Held(list))
+	fmt.Fprintln(w, words.Held(o.list, view.CanLock(status)))
 	printValueProblems(w, status)
 	if !view.CanLock(status) {
 		return nil // already reported on the first line
+	}
+	if o.unchecked != nil {
+		return printLines(w, words.SpareUnknown())
 	}
 	return printLines(w, words.Spare(status))
 }

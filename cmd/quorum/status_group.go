@@ -28,13 +28,11 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 		return printLines(w, "a partition group has this name: see quorum status "+quote(view.Printable(name+view.MembersSuffix)))
 	}
 	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
-	limited, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
-	defer cancel()
-	list, err := s.List(limited, maxCountedLocks)
+	list, err := s.listQuickly(ctx)
 	if err != nil {
 		return err
 	}
-	return printGroup(w, group, view.MemberLabels(name, list))
+	return printGroup(w, group, view.MemberLabels(name, list.Listing))
 }
 
 // printGroup prints the table of members. labels has their own labels by process.

@@ -36,32 +36,43 @@ const countLabel = "slots=%d"
 
 func slotLockKey(key string, number int) string { return key + "#" + strconv.Itoa(number) }
 
-// slots reads the semaphore that is named key.
-func (s *session) slots(ctx context.Context, key string) slots {
+// slots reads the semaphore that is named key. count is the status of its count lock, or nil if the
+// key is too long to have one or the slots have proved to be unused.
+func (s *session) slots(ctx context.Context, key string) (_ slots, count *quorum.Status) {
 	ctx = writeprobe.Skip(ctx)
-	status, err := s.Inspect(ctx, key+countSuffix)
+	count, err := s.Inspect(ctx, key+countSuffix)
 	if err != nil {
-		return slots{} // the key is too long to have slots
+		return slots{}, nil
 	}
-	estimate := estimateSlots(status)
+	estimate := estimateSlots(count)
 	semaphore, err := s.Slots(key, estimate.Count)
 	if err != nil {
-		return estimate // its count is 0
+		return estimate, count // its count is 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
 	defer cancel()
 	usage, err := semaphore.Lookup(ctx)
 	if err != nil {
-		return estimate
+		return estimate, count
 	}
 	if len(usage.Holders) == 0 && usage.Waiting == 0 { // a store has missed a release
-		return slots{}
+		return slots{}, nil
 	}
 	used := slots{Count: estimate.Count, Held: len(usage.Holders), Waiting: &usage.Waiting, Holders: []slotHolder{}}
 	for _, number := range slices.Sorted(maps.Keys(usage.Holders)) {
 		used.Holders = append(used.Holders, slotHolder{number, newHolderJSON(usage.Holders[number])})
 	}
-	return used
+	return used, count
+}
+
+// markUnknown makes the state of a key unknown, with the failures of the stores that hid its count lock.
+func markUnknown(status, count *quorum.Status) {
+	status.Verdict, status.Spare, status.LocksOnly = quorum.VerdictUnknown, min(status.Spare, count.Spare), count.LocksOnly
+	for _, failed := range count.Stores {
+		if i := slices.IndexFunc(status.Stores, func(s quorum.StoreStatus) bool { return s.Name == failed.Name }); i >= 0 && !view.Votes(failed) {
+			status.Stores[i] = failed
+		}
+	}
 }
 
 // estimateSlots derives the usage from the count lock alone, whose owners include the waiters. If they

@@ -45,21 +45,26 @@ func (Piped) WhyAllQuarantined() string { return "uninitialized, or lost its dat
 func (Piped) Spare(status *quorum.Status) string {
 	return spareWords{
 		unavailable: "no locks are given: too few stores vote",
-		none:        "no other store may fail or be restarted now",
+		none:        noSpare,
 		one:         "1 more store may fail or be restarted",
 		several:     "%d more stores may fail or be restarted",
 	}.describe(status)
 }
 
+// SpareUnknown implements [Wording].
+func (Piped) SpareUnknown() string { return noSpare + ": " + locksUnchecked }
+
+const noSpare = "no other store may fail or be restarted now"
+
 // Held implements [Wording].
-func (p Piped) Held(list *quorum.Listing) string {
+func (p Piped) Held(list *Scan, canLock bool) string {
 	switch {
-	case CountHeld(list) > 0:
-		return heldCount(list) + ": see quorum list"
+	case CountHeld(list.Listing) > 0:
+		return heldCount(list.Listing) + ": see quorum list"
 	case list.Complete:
-		return p.NoLocks(list)
+		return p.NoLocks(list.Listing)
 	}
-	return "not known which locks are held: too few stores are available"
+	return "not known which locks are held: " + list.gapOrOutage(canLock)
 }
 
 // NoLocks implements [Wording].

@@ -171,16 +171,18 @@ func rank(l Lock) int {
 	return 2
 }
 
-// heldText describes the number of held locks and whether the count is complete. truncated
-// reports that the listing reached its limit.
-func heldText(list *quorum.Listing, truncated bool) string {
-	switch held := CountHeld(list); {
-	case truncated:
+// heldText describes the number of held locks and whether the count is complete. canLock is whether
+// a quorum is available.
+func heldText(list *Scan, canLock bool) string {
+	switch held := CountHeld(list.Listing); {
+	case list.Truncated:
 		return fmt.Sprintf("showing only the first %d locks", len(list.Names))
 	case held == 0:
-		return Terminal{}.Held(list)
-	case !list.Complete:
-		return heldCount(list) + "; too few stores are available for a complete list"
+		return Terminal{}.Held(list, canLock)
+	case list.Complete:
+		return heldCount(list.Listing)
+	case canLock:
+		return heldCount(list.Listing) + "; " + list.Gap()
 	}
-	return heldCount(list)
+	return heldCount(list.Listing) + "; too few stores are available for a complete list"
 }

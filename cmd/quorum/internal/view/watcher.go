@@ -39,6 +39,7 @@ type Watcher struct {
 	mu       sync.Mutex // also guards Locker and Readers once Run or Poll is called
 	now      Snapshot
 	history  history
+	scan     *Scan     // the latest listing, or nil
 	reopened time.Time // when Reopen was last called
 }
 
@@ -155,6 +156,9 @@ func (w *Watcher) pollStores(ctx context.Context) {
 		s.Answer = Terminal{}.Availability(status)
 		s.Spare = spare
 		s.Need, s.Stores = need.Need, stores
+		if w.scan != nil {
+			s.Held = heldText(w.scan, s.Given)
+		}
 	})
 }
 
@@ -162,11 +166,11 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	locker := w.locker()
-	list, err := locker.List(limited, w.MaxLocks)
+	scan, err := List(limited, locker, w.MaxLocks)
 	if err != nil || ctx.Err() != nil {
 		return
 	}
-	truncated := !list.Complete && w.MaxLocks > 0 && len(list.Names) >= w.MaxLocks
+	list := scan.Listing
 	list.Names = slices.DeleteFunc(Locks(list), IsMarker)
 	w.mu.Lock()
 	vanished := w.history.vanished(list)
@@ -185,7 +189,8 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		for _, name := range vanished {
 			delete(w.history.held, name)
 		}
-		s.Held, s.Locks = heldText(list, truncated), nil
+		w.scan = scan
+		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), nil
 		for _, status := range list.Names {
 			l := newLock(status, now)
 			w.history.recordLock(now, status, &l, s.Need)

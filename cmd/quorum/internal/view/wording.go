@@ -20,8 +20,10 @@ type Wording interface {
 	WhyAllQuarantined() string
 	// Spare states how many more stores may fail. It is empty for a healthy single store.
 	Spare(*quorum.Status) string
-	// Held states how many locks are held.
-	Held(*quorum.Listing) string
+	// SpareUnknown replaces Spare if the held locks could not be checked.
+	SpareUnknown() string
+	// Held states how many locks are held, or why that is unknown. canLock is whether a quorum is available.
+	Held(list *Scan, canLock bool) string
 	// NoLocks replaces an empty table of locks.
 	NoLocks(*quorum.Listing) string
 	// KeyColumn is the title of the column of keys.
@@ -122,18 +124,21 @@ func nextFailure(status *quorum.Status) string {
 	return "one more failure stops locking"
 }
 
-// Held implements [Wording].
-func (t Terminal) Held(list *quorum.Listing) string {
-	switch {
-	case CountHeld(list) > 0:
-		return heldCount(list) + "; run quorum list for details"
-	case list.Complete:
-		return t.NoLocks(list)
-	}
-	return cannotList
-}
+// SpareUnknown implements [Wording].
+func (Terminal) SpareUnknown() string { return "redundancy unknown: " + locksUnchecked }
 
-const cannotList = "cannot list locks: too few stores are available"
+const locksUnchecked = "the held locks could not be checked"
+
+// Held implements [Wording].
+func (t Terminal) Held(list *Scan, canLock bool) string {
+	switch {
+	case CountHeld(list.Listing) > 0:
+		return heldCount(list.Listing) + "; run quorum list for details"
+	case list.Complete:
+		return t.NoLocks(list.Listing)
+	}
+	return "cannot list locks: " + list.gapOrOutage(canLock)
+}
 
 // heldCount describes a positive number of held locks.
 func heldCount(list *quorum.Listing) string {
