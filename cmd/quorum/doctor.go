@@ -46,6 +46,7 @@ Exit codes:
 			return diagnose(cmd.Context(), &stores, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
+	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -84,13 +85,13 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return err
 	}
 	defer s.close(ctx)
-	findings, last, err := s.examine(ctx)
+	findings, last, err := s.examine(ctx, stderr)
 	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.measured && f.severity != healthy }) {
 		// One stall of this machine looks like a slow store. New connections repeat the cost of connecting.
 		var second *session
 		if second, err = openSession(ctx, stores, io.Discard); err == nil {
 			defer second.close(ctx)
-			findings, last, err = second.examine(ctx)
+			findings, last, err = second.examine(ctx, stderr)
 		}
 	}
 	if err != nil {
@@ -113,7 +114,7 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 }
 
 // examine samples the stores, and returns the findings, most severe first, and the last status.
-func (s *session) examine(ctx context.Context) (findings []finding, last *quorum.Status, err error) {
+func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []finding, last *quorum.Status, err error) {
 	members := s.store.Members()
 	samples := make([][]sample, len(members))
 	start := time.Now()
@@ -136,21 +137,27 @@ func (s *session) examine(ctx context.Context) (findings []finding, last *quorum
 			}
 		}
 	}
-	list, err := s.List(ctx, 1)
+	timeout := scaled(scanTimeout, s.callLimit)
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	list, err := listWithProgress(limited, s.Locker, 1, stderr)
 	if err != nil {
 		return nil, nil, err
 	}
+	expired := view.Expired(limited)
 	findings = []finding{votingFinding(last)}
 	findings = append(findings, lossFindings(last)...)
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
 	}
-	if text := s.longHoldNote(ctx, list); text != "" {
-		findings = append(findings, finding{severity: healthy, text: text}) // a long hold may be intended
-	}
+	findings = append(findings, s.longHoldFindings(ctx, list)...)
 	words := s.statusWording(ctx, view.Terminal{}, last)
 	for k, store := range last.Stores {
-		findings = append(findings, storeFindings(words, last, store, members[k], samples[k], list.Stores[k].Err)...)
+		listed := list.Stores[k].Err
+		if expired && failure.Of(listed) == failure.Timeout {
+			listed = &displayError{listed, "timed out after " + view.Time(timeout) + "; " + scanTimeoutAdvice}
+		}
+		findings = append(findings, storeFindings(words, last, store, members[k], samples[k], listed)...)
 		if text := s.handoverHint(ctx, store, members[k]); text != "" {
 			findings = append(findings, hintFinding(store.Name, text))
 		}
@@ -189,18 +196,22 @@ func (s *session) handoverHint(ctx context.Context, status quorum.StoreStatus, s
 	return hinter.HandoverHint(ctx)
 }
 
-// longHoldNote returns the [stuckHolderNote] for all locks. first is a listing of at most one.
-func (s *session) longHoldNote(ctx context.Context, first *quorum.Listing) string {
-	if len(first.Names) == 0 {
-		return ""
+// longHoldFindings reports the [stuckHolderNote] for all locks, and whether it may have missed some.
+// list is a listing of at most one. A long hold may be intended, so these do not affect the exit code.
+func (s *session) longHoldFindings(ctx context.Context, list *view.Scan) (all []finding) {
+	if list.Truncated {
+		var err error
+		if list, err = s.listQuickly(ctx); err != nil {
+			return nil
+		}
+		if list.TimedOut || list.Truncated { // other causes are findings of the stores
+			all = append(all, hintFinding("", "not all locks were checked for stuck holders: "+list.Gap()+"; run quorum list --max 0 --wait 5m to see them all"))
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, scaled(countTimeout, s.callLimit))
-	defer cancel()
-	list, err := s.List(ctx, maxCountedLocks)
-	if err != nil {
-		return ""
+	if text := stuckHolderNote(view.Locks(list.Listing), s.set.maxTTL); text != "" {
+		all = append(all, finding{severity: healthy, text: text})
 	}
-	return stuckHolderNote(view.Locks(list), s.set.maxTTL)
+	return all
 }
 
 func votingFinding(status *quorum.Status) finding {

@@ -36,12 +36,16 @@ func stuckHolderNote(locks []*quorum.Status, minAge time.Duration) string {
 	return fmt.Sprintf("%v; if the holder is stuck, stop it or run quorum force %s", found, quote(view.Printable(found.Key)))
 }
 
-// unfinishedChangeNote describes a membership change that has begun but is not done, or returns "".
+// unfinishedChangeNote describes a membership change that has begun but is not done, or says that the
+// stage is unknown. Otherwise it returns "".
 func (s *session) unfinishedChangeNote(ctx context.Context) string {
 	if s.next == nil {
 		return ""
 	}
 	report, err := quorum.Change(ctx, s.set.locker, s.next.locker, quorum.ChangeNone)
+	if report != nil && stageText(report) == unknownStage && unresponsiveStores(report) != "" {
+		return "cannot check whether a membership change is in progress: " + unresponsiveStores(report) + "; run quorum change for the next step"
+	}
 	if err != nil || report.Stage < quorum.ChangeJoining || report.Stage == quorum.ChangeDone {
 		return ""
 	}
