@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -90,6 +91,7 @@ func newChange() *cobra.Command {
 			return c.moveTo(ctx, stageNamed(args[0]))
 		},
 	}
+	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -207,14 +209,16 @@ func (c *setChange) advance(ctx context.Context, step quorum.ChangeStage) (*quor
 	stop()
 	progress.Wait()
 	switch {
+	case report == nil && errors.Is(err, context.DeadlineExceeded):
+		return nil, &advisedError{&displayError{err, fmt.Sprintf("--wait elapsed before stage %s", step)}, "run the command again with a longer --wait"}
 	case report == nil:
 		return nil, err
 	case report.Stage < step || (step == quorum.ChangeOld && err != nil):
 		report = c.withCurrentStage(ctx, report)
-		if failed := c.printStages(report, nil); failed != nil {
+		if failed := c.printStages(report, nil, nil); failed != nil {
 			return nil, failed
 		}
-		return nil, stepError(err, step, report)
+		return nil, stepError(err, step, report, view.Expired(ctx))
 	case errors.Is(err, quorum.ErrMismatch):
 		message(c.stderr, "%s", view.Reasons(err, quorum.ErrMismatch))
 	case err != nil && unresponsiveStores(report) != "":
@@ -241,13 +245,20 @@ func (c *setChange) reportProgress(ctx context.Context) {
 	}
 }
 
-// stepError returns the error to print below the table of stores when a step fails.
-func stepError(err error, step quorum.ChangeStage, report *quorum.ChangeReport) error {
+// stepError returns the error to print below the table of stores when a step fails. expired is
+// whether --wait has elapsed.
+func stepError(err error, step quorum.ChangeStage, report *quorum.ChangeReport, expired bool) error {
 	op := (*quorum.OpError)(nil)
 	switch {
 	case !errors.As(err, &op):
 	case errors.Is(err, quorum.ErrNoQuorum) && len(op.Votes) == 0: // the values could not be copied
+		if expired {
+			err = &displayError{op, "--wait elapsed: " + view.Reasons(op, quorum.ErrNoQuorum, context.DeadlineExceeded)}
+		}
 		return &advisedError{err, "fix the cause or increase --wait, and run the command again; or return to the old set with quorum change abandon"}
+	case errors.Is(err, quorum.ErrNoQuorum) && expired && !slices.ContainsFunc(op.Votes, hasFailed):
+		text := fmt.Sprintf("--wait elapsed at stage %s with requests in progress: %s", stageText(report), unresponsiveStores(report))
+		return &advisedError{&displayError{op, text}, "check that those stores are running, and run the command again with a longer --wait"}
 	case errors.Is(err, quorum.ErrNoQuorum):
 		text := "the change cannot continue because these stores do not respond: " + unresponsiveStores(report)
 		next := "start them and run the command again"
@@ -261,6 +272,12 @@ func stepError(err error, step quorum.ChangeStage, report *quorum.ChangeReport) 
 		return &advisedError{&displayError{op, fmt.Sprintf("--wait elapsed at stage %s", stageText(report))}, "run the command again with a longer --wait"}
 	}
 	return err
+}
+
+// hasFailed reports whether a store's call failed, rather than being cut short by the caller.
+func hasFailed(v quorum.Vote) bool {
+	timeout := view.AsTimeout(v.Err)
+	return timeout == nil || timeout.Limit > 0
 }
 
 // unresponsiveStores lists the unresponsive stores with their errors.
@@ -283,7 +300,11 @@ func (c *setChange) warn(ctx context.Context, step, until quorum.ChangeStage) {
 	if step < until {
 		message(c.stderr, "entering stage %s first, which ends the locks of clients that know only the old set", step)
 	}
-	switch text := describeHolders(c.affectedHolders(ctx, report)); {
+	holders, incomplete := c.affectedHolders(ctx, report)
+	if incomplete != nil {
+		message(c.stderr, "warning: cannot check which locks this step may end: %v; unlike this step, quorum change apply waits for a complete list", incomplete)
+	}
+	switch text := describeHolders(holders); {
 	case text == "":
 	case report.Stage == quorum.ChangeOld: // clients do not show yet whether they follow
 		message(c.stderr, "warning: this step ends these locks unless their holders know both sets: %s", text)

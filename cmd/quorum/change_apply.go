@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
 // applyUntilSignal runs the whole change, and explains how to resume it if a signal interrupts it.
@@ -51,7 +52,11 @@ func (c *setChange) apply(ctx context.Context) error {
 		}
 		if holders, err := c.awaitHolders(ctx, report); err != nil {
 			if c.asJSON {
-				return errors.Join(err, c.printStages(report, holders))
+				var incomplete error
+				if len(holders) == 0 {
+					incomplete = err
+				}
+				return errors.Join(err, c.printStages(report, holders, incomplete))
 			}
 			return err
 		}
@@ -77,8 +82,8 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 	notices := newReporter(c.stderr)
 	var history holderHistory
 	for {
-		holders, err := c.listHolders(ctx, report.Stage)
-		if ctx.Err() != nil {
+		holders, err := c.listHolders(ctx, report.Stage, c.stderr)
+		if ctx.Err() != nil || view.Expired(ctx) {
 			break
 		}
 		if err != nil && c.hasPassed(ctx, report.Stage) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -51,32 +52,24 @@ func processOf(h quorum.Holder) string {
 }
 
 // listHolders returns the holders that may use a set which the stage after the given one stops
-// serving. If some may be missing, it also returns an error.
-func (c *setChange) listHolders(ctx context.Context, stage quorum.ChangeStage) ([]lockHolder, error) {
+// serving. If some may be missing, it also returns an error. Progress is reported to stderr.
+func (c *setChange) listHolders(ctx context.Context, stage quorum.ChangeStage, stderr io.Writer) ([]lockHolder, error) {
 	locker := c.from.locker // only its listing is complete for the old set
 	if stage == quorum.ChangeOpened {
 		locker = c.between
 	}
-	list, err := locker.List(ctx, 0)
-	if err == nil && stage == quorum.ChangeOpened && !slices.ContainsFunc(list.Stores, func(s quorum.StoreStatus) bool { return s.Err == nil }) {
-		list, err = c.to.locker.List(ctx, 0) // earlier releases give a change of MaxTTL another joint set
+	list, err := listWithProgress(ctx, locker, 0, stderr)
+	if err == nil && stage == quorum.ChangeOpened && !list.TimedOut && !slices.ContainsFunc(list.Stores, func(s quorum.StoreStatus) bool { return s.Err == nil }) {
+		list, err = listWithProgress(ctx, c.to.locker, 0, stderr) // earlier releases give a change of MaxTTL another joint set
 	}
 	if err != nil {
 		return nil, err
 	}
-	holders := holdersIn(list, c.from.isQuorum)
-	if list.Complete {
-		return holders, ctx.Err()
+	holders := holdersIn(list.Listing, c.from.isQuorum)
+	if !list.Complete {
+		return holders, errors.New(list.Gap())
 	}
-	var causes []string
-	for _, s := range list.Stores {
-		if s.Err != nil {
-			causes = append(causes, s.Name+": "+view.RootCause(s.Name, s.Err))
-		} else if s.State.Quarantine {
-			causes = append(causes, s.Name+": quarantined")
-		}
-	}
-	return holders, errors.New(strings.Join(causes, "; "))
+	return holders, nil
 }
 
 // holdersIn returns the holders in a listing that may have the votes of a quorum of the old set.
@@ -217,23 +210,29 @@ func (h *holderHistory) unmarked(n int) []lockHolder {
 	return holders
 }
 
-// affectedHolders returns the holders of the locks that the next step may end.
-// It is for warnings, so it accepts incomplete listings.
-func (c *setChange) affectedHolders(ctx context.Context, report *quorum.ChangeReport) []lockHolder {
+// affectedHolders returns the holders of the locks that the next step may end. It is for warnings,
+// so it lists them only briefly. If some may be missing, it also returns an error.
+func (c *setChange) affectedHolders(ctx context.Context, report *quorum.ChangeReport) (_ []lockHolder, incomplete error) {
 	if !slices.Contains([]quorum.ChangeStage{quorum.ChangeOld, quorum.ChangeJoining, quorum.ChangeOpened}, report.Stage) {
-		return nil
+		return nil, nil
 	}
 	var history holderHistory
 	for i := range 2 {
-		if i > 0 && (len(history.latest(""))+len(history.moving()) == 0 || !pause(ctx, listingInterval)) {
-			return nil
+		if i > 0 && len(history.latest(""))+len(history.moving()) == 0 {
+			break
+		}
+		if i > 0 && !pause(ctx, listingInterval) {
+			return nil, errors.New("--wait elapsed")
 		}
 		limited, cancel := context.WithTimeout(ctx, scaled(countTimeout, c.callLimit))
-		holders, _ := c.listHolders(limited, report.Stage)
+		holders, err := c.listHolders(limited, report.Stage, io.Discard)
 		cancel()
 		history.add(holders, nil)
+		if report.Stage != quorum.ChangeJoining || c.servesOldSet(report) { // otherwise the stores reject the listing by design
+			incomplete = cmp.Or(incomplete, err)
+		}
 	}
-	return append(history.unmarked(2), history.moving()...)
+	return append(history.unmarked(2), history.moving()...), incomplete
 }
 
 // describeHolders lists keys with their holders.

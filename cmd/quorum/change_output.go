@@ -18,6 +18,8 @@ type changeJSON struct {
 	Stage   string             `json:"stage"`
 	Stores  []changeStoreJSON  `json:"stores"`
 	Holders []changeHolderJSON `json:"holders"` // those that have not followed the change
+	// HoldersError is why Holders may lack some.
+	HoldersError string `json:"holders_error,omitempty"`
 }
 
 type changeStoreJSON struct {
@@ -69,23 +71,28 @@ func setText(s quorum.ChangeStore) string {
 // print shows the progress of the change and the next step.
 func (c *setChange) print(ctx context.Context, report *quorum.ChangeReport) error {
 	var holders []lockHolder
+	var incomplete error
 	if report.Stage >= quorum.ChangeJoining {
-		holders = c.affectedHolders(ctx, report)
+		holders, incomplete = c.affectedHolders(ctx, report)
 	}
-	if err := c.printStages(report, holders); err != nil || c.asJSON {
+	if err := c.printStages(report, holders, incomplete); err != nil || c.asJSON {
 		return err
 	}
 	if len(holders) > 0 {
 		fmt.Fprintf(c.stdout, "\nholders that have not followed the change yet: %s\n", describeHolders(holders))
 	}
+	if incomplete != nil {
+		fmt.Fprintf(c.stdout, "\ncannot check whether all holders have followed the change: %v; quorum change apply waits for a complete list\n", incomplete)
+	}
 	_, err := fmt.Fprintln(c.stdout, "\nnext: "+nextStep(report))
 	return err
 }
 
-// printStages prints the stage of the change and of each store. Only the JSON includes the holders.
-func (c *setChange) printStages(report *quorum.ChangeReport, holders []lockHolder) error {
+// printStages prints the stage of the change and of each store. Only the JSON includes the holders,
+// and why they may be incomplete.
+func (c *setChange) printStages(report *quorum.ChangeReport, holders []lockHolder, incomplete error) error {
 	if c.asJSON {
-		out := changeJSON{Stage: stageText(report), Stores: []changeStoreJSON{}, Holders: []changeHolderJSON{}}
+		out := changeJSON{Stage: stageText(report), Stores: []changeStoreJSON{}, Holders: []changeHolderJSON{}, HoldersError: errorText(incomplete)}
 		for _, s := range report.Stores {
 			out.Stores = append(out.Stores, changeStoreJSON{s.Name, setText(s), storeStageText(report, s), newErrorJSON(s.Err)})
 		}
