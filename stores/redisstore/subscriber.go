@@ -3,6 +3,7 @@ package redisstore
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -30,6 +31,7 @@ type subscriber struct {
 
 	mu               sync.Mutex
 	subscriptions    map[string]*subscription // by channel
+	changed          []string                 // channels that syncChannels has yet to subscribe or unsubscribe
 	nameChannelsOnly bool                     // the ACL allows only the per-lock channels
 	inboxConfirmed   bool                     // the server has confirmed the subscription to inbox
 	closed           bool
@@ -75,6 +77,7 @@ func (s *subscriber) add(client redis.UniversalClient, channels []string, w *wat
 		if sub == nil {
 			sub = &subscription{}
 			s.subscriptions[channel] = sub
+			s.changed = append(s.changed, channel)
 		}
 		sub.watchers = append(sub.watchers, w)
 		if i == 0 && sub.confirmed {
@@ -98,6 +101,7 @@ func (s *subscriber) remove(channels []string, w *watcher) {
 		sub.watchers = slices.DeleteFunc(sub.watchers, func(other *watcher) bool { return other == w })
 		if len(sub.watchers) == 0 {
 			delete(s.subscriptions, channel)
+			s.changed = append(s.changed, channel)
 		}
 	}
 	ctx := s.ctx
@@ -244,6 +248,9 @@ func (s *subscriber) receive(ctx context.Context, client redis.UniversalClient, 
 	conn := client.Subscribe(ctx)
 	s.connMu.Lock()
 	s.conn, s.subscribed = conn, map[string]bool{}
+	s.mu.Lock()
+	s.changed = slices.Collect(maps.Keys(s.subscriptions))
+	s.mu.Unlock()
 	s.connMu.Unlock()
 	defer s.closeConn(conn)
 	s.syncChannels(ctx)
@@ -297,32 +304,39 @@ func (s *subscriber) closeConn(conn *redis.PubSub) {
 	}
 }
 
-// syncChannels subscribes the connection to exactly the watched channels.
-func (s *subscriber) syncChannels(ctx context.Context) {
-	s.connMu.Lock()
-	defer s.connMu.Unlock()
-	if s.conn == nil {
-		return // receive calls this again when it has a connection
-	}
-	var add, remove []string
+// takeChanges returns the channels that the connection must subscribe to and unsubscribe from, and
+// records them as requested. Its cost does not depend on the other watches. The caller holds connMu.
+func (s *subscriber) takeChanges() (add, remove []string) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := s.changed
+	s.changed = nil
+	if s.conn == nil {
+		return nil, nil // receive marks every channel as changed when it has a connection
+	}
 	if !s.subscribed[s.inbox] && !s.nameChannelsOnly {
 		add = append(add, s.inbox)
 		s.subscribed[s.inbox] = true
 	}
-	for channel := range s.subscriptions {
-		if !s.subscribed[channel] && !(s.nameChannelsOnly && strings.HasPrefix(channel, keyspacePrefix)) {
-			add = append(add, channel)
+	slices.Sort(changed)
+	for _, channel := range slices.Compact(changed) {
+		switch watched := s.subscriptions[channel] != nil; {
+		case watched && !(s.nameChannelsOnly && strings.HasPrefix(channel, keyspacePrefix)):
+			add = append(add, channel) // even if it is still subscribed, because a new watch needs a confirmation
 			s.subscribed[channel] = true
-		}
-	}
-	for channel := range s.subscribed {
-		if s.subscriptions[channel] == nil && channel != s.inbox {
+		case !watched && s.subscribed[channel]:
 			remove = append(remove, channel)
 			delete(s.subscribed, channel)
 		}
 	}
-	s.mu.Unlock()
+	return add, remove
+}
+
+// syncChannels subscribes the connection to exactly the watched channels.
+func (s *subscriber) syncChannels(ctx context.Context) {
+	s.connMu.Lock()
+	defer s.connMu.Unlock()
+	add, remove := s.takeChanges()
 	// Errors mean that the connection is broken, which receive detects.
 	if len(add) > 0 {
 		_ = s.conn.Subscribe(ctx, add...)
