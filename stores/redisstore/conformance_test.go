@@ -111,3 +111,12 @@ func TestScriptsAgreeWithTheModel(t *testing.T) {
 	run := &trial.Run{Client: c, Clock: clock, Back: true, Life: runID(t, c)}
 	run.Play(t, seed(t), soak.Pick(1500, 3000))
 }
+
+//suite:test sequential
+func TestTurnsOfManyReadersAgreeWithTheModel(t *testing.T) {
+	t.Parallel()
+	node, clock := stoppedRedis(t)
+	c := client(t, node.Addr)
+	run := &trial.Run{Client: c, Clock: clock, Back: true, Crowded: true, Life: runID(t, c)}
+	run.Play(t, seed(t), soak.Pick(1500, 3000))
+}

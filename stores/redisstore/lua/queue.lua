@@ -116,6 +116,20 @@ local function queue()
     call('PEXPIRE', bell, 1000)
   end
 
+  -- skip_readers returns how many waiters at the front need no visit, and whether the requesting
+  -- owner is among them, in which case it gets a new turn. The caller has found several turns, all
+  -- unexpired. Every script leaves the turns with the first waiters, and only readers have turns
+  -- together, so only the entry that this call has put can be out of place.
+  local function skip_readers()
+    -- Giving a turn sets the key's TTL, so a longer one means that the clock was set back.
+    if call('PTTL', turns) > tonumber(KEY_LIFE) then return 0, false end
+    local size = call('ZCARD', turns)
+    if not asking or (q.rank(owner) or size) >= size then return size, false end
+    local _, m, c = q.entry(owner)
+    if m == 'w' then return 0, false end -- the readers behind it lose their turns
+    return size + call('ZADD', turns, fmt('%.0f', now + c), owner), true
+  end
+
   -- give_turns gives turns to the waiters at the front: one writer, or the readers ahead of the
   -- first writer. It skips and removes waiters whose turn has expired or whose process is no
   -- longer subscribed. All other waiters lose their turns. It reports whether the requesting owner
@@ -126,7 +140,10 @@ local function queue()
       up_to_date = true
       return false
     end
-    local front, size, first_mode, given, notified, claim, behind = {}, 0, nil, false, false, 0, nil
+    local earliest, earliest_end, several = unpack(call('ZRANGE', turns, 0, 1, 'WITHSCORES'))
+    local skipped, given = 0, false
+    if several and tonumber(earliest_end) > now then skipped, given = skip_readers() end
+    local front, size, first_mode, notified, claim, behind = {[owner] = given}, skipped, nil, false, 0, nil
     local pair, next_in = {}, 1 -- read two waiters at a time, which is usually enough
     while true do
       if not pair[next_in] then pair, next_in = call('ZRANGE', order, size, size + 1), 1 end
@@ -159,8 +176,10 @@ local function queue()
         q.drop(who)
       end
     end
-    for _, who in ipairs(call('ZRANGE', turns, 0, -1)) do
-      if not front[who] then call('ZREM', turns, who) end
+    if skipped == 0 then
+      for _, who in ipairs(several and call('ZRANGE', turns, 0, -1) or {earliest}) do
+        if not front[who] then call('ZREM', turns, who) end
+      end
     end
     if given then call('PEXPIRE', turns, KEY_LIFE) end
     if notified and behind then -- tell the next waiter when to retry if the turn is not taken

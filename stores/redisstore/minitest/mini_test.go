@@ -97,3 +97,29 @@ func TestNewRunIDIsARestart(t *testing.T) {
 		t.Errorf("Acquire after a restart = %v (%v), want quarantined", got, err)
 	}
 }
+
+func TestAdmittingReaderCostsTheSameInAnyQueue(t *testing.T) {
+	commandsPerReader := func(n int) int {
+		m, c, _ := embedded(t)
+		s := store(t, c, "life-1")
+		writer := acceptance.Request("k", acceptance.Owner(), time.Minute)
+		acceptance.DeclareNew(t, s, writer)
+		acceptance.MustAcquire(t, s, writer)
+		readers := make([]quorum.Request, n)
+		for i := range readers {
+			readers[i] = acceptance.Queued(acceptance.Request("k", acceptance.Owner(), time.Minute), int64(1+i))
+			readers[i].Mode = quorum.ModeShared
+			_, err := s.Acquire(t.Context(), readers[i])
+			acceptance.WantOutcome(t, err, quorum.OutcomeContended)
+		}
+		acceptance.MustRelease(t, s, writer)
+		before := m.CommandCount()
+		for _, reader := range readers {
+			acceptance.MustAcquire(t, s, reader)
+		}
+		return (m.CommandCount() - before) / n
+	}
+	if few, many := commandsPerReader(10), commandsPerReader(40); many > few+few/10 {
+		t.Errorf("a reader takes %d commands among 10, but %d among 40", few, many)
+	}
+}

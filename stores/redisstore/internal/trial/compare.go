@@ -1,8 +1,10 @@
 package trial
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -53,6 +55,25 @@ func (r *Run) send(verb core.Verb, q quorum.Request, state *model.KeyState) {
 		}
 	}
 	r.compareHolders(q, state)
+	if r.Crowded && q.Set != 0xbad {
+		r.compareTurns(q.Key, state)
+	}
+}
+
+// compareTurns compares the stored turns, on which the scripts of other releases also depend.
+func (r *Run) compareTurns(key string, name *model.KeyState) {
+	got, want := map[string]model.Time{}, map[string]model.Time{}
+	for _, z := range r.Client.ZRangeWithScores(r.t.Context(), "{quorum}:turn:"+key, 0, -1).Val() {
+		got[z.Member.(string)] = model.Time(z.Score)
+	}
+	for _, e := range name.Queue {
+		if e.Turn != 0 {
+			want[hex.EncodeToString(e.Owner.ID[:])] = e.Turn
+		}
+	}
+	if !maps.Equal(got, want) {
+		r.differ("turns = %v, model has %v", got, want)
+	}
 }
 
 // outcome compares the outcomes of the store and the model, including the details of a rejection.

@@ -31,6 +31,8 @@ type Run struct {
 	// Embedded indicates that the server reports no run ID. Life is then passed to the store, and
 	// changes occasionally.
 	Embedded bool
+	// Crowded makes most requests those of queued readers of one lock, so that many have turns together.
+	Crowded bool
 
 	t     *testing.T
 	store *redisstore.Store
@@ -95,7 +97,11 @@ func (r *Run) empty() {
 // model's tombstone, so its owner must not be reused.
 func (r *Run) newOwners() {
 	r.owners = r.owners[:0]
-	for range 4 {
+	n := 4
+	if r.Crowded {
+		n = 10
+	}
+	for range n {
 		var o quorum.Owner
 		for i := range o.ID {
 			o.ID[i] = byte(r.rand.Uint32())
@@ -145,9 +151,15 @@ func (r *Run) time() {
 	case 2:
 		if r.Back && r.rand.IntN(3) == 0 {
 			d = -time.Duration(r.rand.IntN(400)) * time.Second
+			if r.Crowded && r.rand.IntN(4) > 0 {
+				d = (d / 400).Truncate(10 * time.Millisecond) // shorter than some turns
+			}
 			r.newOwners()
 			r.expire()
 		}
+	}
+	if r.Crowded && d > 0 && d < time.Second {
+		d = (d / 8).Truncate(10 * time.Millisecond) // turns outlast several requests
 	}
 	if d != 0 {
 		r.Clock.Advance(d)
@@ -233,6 +245,9 @@ func (r *Run) record() {
 func (r *Run) name() {
 	q := r.request()
 	q.Key = fmt.Sprintf("name-%d", r.rand.IntN(3))
+	if r.Crowded {
+		q.Key = "name-0"
+	}
 	who := r.rand.IntN(len(r.owners))
 	q.Owner = r.owners[who]
 	q.Owner.Attempt = uint32(1 + r.rand.IntN(4))
@@ -276,6 +291,9 @@ func (r *Run) name() {
 	if verb == core.Acquire && q.Kind == quorum.KindNew && r.rand.IntN(2) == 0 {
 		r.wait(&q)
 	}
+	if r.Crowded && verb == core.Acquire {
+		r.crowd(&q)
+	}
 	r.note("%v of %s by %d/%d, %v, %v, TTL %v, floor %d, entomb %v, set %v, wait %v, ticket %d, keep %v, claim %v",
 		verb, q.Key, who, q.Owner.Attempt, q.Kind, q.Mode, q.TTL, q.Floor, q.Entomb, q.Set, q.Wait, q.Ticket, q.Keep, q.Claim)
 	r.send(verb, q, state)
@@ -290,4 +308,19 @@ func (r *Run) wait(q *quorum.Request) {
 	q.Ticket = int64(r.rand.IntN(5))
 	q.Keep = time.Duration(1+r.rand.IntN(600)) * 100 * time.Millisecond
 	q.Claim = min(time.Duration(1+r.rand.IntN(20))*100*time.Millisecond, q.TTL)
+}
+
+// crowd turns most acquisitions into those of queued readers, many of which leave their turns unused.
+func (r *Run) crowd(q *quorum.Request) {
+	q.Floor = min(q.Floor, 1) // an invalid floor renews the sender's turn in the model, but not in the scripts
+	if r.rand.IntN(10) == 0 {
+		return
+	}
+	q.Kind, q.Owner.Attempt, q.TTL = quorum.KindNew, 4, min(q.TTL, 2*time.Second)
+	if r.wait(q); r.rand.IntN(10) > 0 {
+		q.Mode = quorum.ModeShared
+	}
+	if q.Wait != quorum.WaitWatch && r.rand.IntN(2) == 0 {
+		q.Wait = quorum.WaitQueue
+	}
 }
