@@ -177,6 +177,7 @@ func (b *batcher) testConnection(ctx context.Context, pipelined bool) (err error
 // go-redis has no method for this, but it discards a connection on which it failed to write a
 // command. Nothing is sent, so this also works if the previous server is unresponsive.
 func (b *batcher) closeIdleConnections(ctx context.Context) {
+	b.closings.Add(1)
 	for n := b.client.PoolStats().IdleConns; n > 0; n = min(n-1, b.client.PoolStats().IdleConns) {
 		_ = b.client.Do(ctx, "ping", unwritable{})
 	}
@@ -203,7 +204,8 @@ func (unwritable) MarshalBinary() ([]byte, error) {
 }
 
 // spareConnections is the number of requests that a new Locker sends alongside its first
-// acquisition: it reads the high-water mark and the state of value recovery.
+// acquisition: it reads the high-water mark and the state of value recovery. Afterward, the pool has
+// one connection more than the batcher needs, which the fast handover uses; see line.
 const spareConnections = 2
 
 // warmUp opens spare connections while a client that the store owns loads its first scripts.

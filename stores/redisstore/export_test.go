@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorum"
 )
 
@@ -110,6 +112,9 @@ func CallParams(s *Store, name string, r quorum.Request) (keys []string, packed,
 // Idle makes s behave as if it had been idle for a long time.
 func Idle(s *Store) { s.single.batcher.trust.lastResponse.Store(0) }
 
+// Demote makes s behave as if its address had moved to another server.
+func Demote(s *Store) { s.single.lastUsed.Load().demoted.Store(true) }
+
 // EndLingerPause makes s behave as if its pause after an obstacle to lingering had elapsed.
 func EndLingerPause(s *Store) {
 	s.support.paused.Store(&lingerPause{hint: s.support.hint()})
@@ -130,6 +135,9 @@ func ExpireLines(s *Store) {
 		n.expiry.Reset(0)
 	}
 }
+
+// Client returns the client of a store on a single server.
+func Client(s *Store) *redis.Client { return s.client.(*redis.Client) }
 
 // IdleLines returns the number of lines that s keeps for later requests.
 func IdleLines(s *Store) int {

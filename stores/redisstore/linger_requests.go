@@ -31,12 +31,16 @@ type lingering struct {
 func (l *lingering) take(scripts *scriptSet, digest string) *line {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed || !l.reserveConnection() {
+	if l.closed {
 		return nil
 	}
-	n := l.takeIdle(scripts)
+	ok, pooled := l.reserveConnection()
+	if !ok {
+		return nil
+	}
+	n := l.takeIdle(scripts, pooled)
 	if n == nil {
-		n = l.newLine()
+		n = l.newLine(pooled)
 	}
 	n.turn = make(chan struct{}, 1)
 	l.busy[n] = digest
@@ -44,12 +48,15 @@ func (l *lingering) take(scripts *scriptSet, digest string) *line {
 	return n
 }
 
-// takeIdle removes and returns an idle line that is not outdated, or nil. The caller holds mu.
-func (l *lingering) takeIdle(scripts *scriptSet) *line {
-	for len(l.idle) > 0 {
-		last := len(l.idle) - 1
-		n := l.idle[last]
-		l.idle = slices.Delete(l.idle, last, last+1)
+// takeIdle removes and returns an idle line that is not outdated, or nil. It skips pooled lines
+// unless pooled is set. The caller holds mu.
+func (l *lingering) takeIdle(scripts *scriptSet, pooled bool) *line {
+	for i := len(l.idle) - 1; i >= 0; i-- {
+		n := l.idle[i]
+		if l.pooled(n) && !pooled {
+			continue
+		}
+		l.idle = slices.Delete(l.idle, i, i+1)
 		n.expiry.Stop()
 		if !n.outdatedBy(scripts) {
 			return n
@@ -71,7 +78,7 @@ func (l *lingering) put(n *line) {
 		return
 	}
 	l.idle = append(l.idle, n)
-	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends without waiting for the server
+	n.expiry = time.AfterFunc(l.lineTimeout(n), func() { l.expire(n) }) // ends without waiting for the server
 }
 
 // expire discards a line if it is still idle.
