@@ -114,6 +114,7 @@ func (k backend) compare(b *testing.B, r *report) {
 		{"Locks/s", "rate", whole}, {"Ratio", "× " + rows[1].name + " rate", twoDecimals}, {"Spread", "± rate", percent},
 		{"Requests", "commands", twoDecimals}, {"Durable writes", "writes", twoDecimals},
 		{"Client CPU (µs)", "client CPU", whole}, {"Server CPU (µs)", "server CPU", whole}, {"Longest wait (ms)", "longest", millis},
+		holdColumn,
 	}, "Workload", "Lock")
 	runWorkloads(b, s, rows, out.addSetting, oneClientWorkload, uncontendedWorkload("one client, new keys", oneOnNewKeys),
 		uncontendedWorkload("two clients in turns", twoInTurns), goroutinesWorkload, contendedWorkload(2), contendedWorkload(k.contenders))

@@ -11,7 +11,7 @@ import (
 func network(b *testing.B, r *report) {
 	out := newTable([]column{
 		{"Locks/s", "rate", whole}, {"Ratio", "ratio", twoDecimals}, {"Fairness", "fairness", twoDecimals},
-		{"Round trip (ms)", "round trip", millis}, {"Handover (round trips)", "handover trips", twoDecimals},
+		{"Round trip (ms)", "round trip", millis}, {"Handover (round trips)", "handover trips", twoDecimals}, holdColumn,
 	}, "Server", "Workload", "Lock")
 	ratio := &out.columns[1]
 	roundTrip := start(b, 1, oneWayDelay).roundTrip()

@@ -75,6 +75,7 @@ func redisThroughput(b *testing.B, r *report) (single, three *setting) {
 func redisContention(b *testing.B, r *report) (separate *setting) {
 	out := newTable([]column{
 		{"Locks/s", "rate", whole}, {"Longest wait (ms)", "longest", millis}, {"Fairness", "fairness", twoDecimals}, {"Requests", "commands", twoDecimals},
+		holdColumn,
 	}, "Contenders", "Library")
 	measure := func(name string, clients int) (t *setting) {
 		b.Run(name, func(b *testing.B) {
@@ -95,7 +96,7 @@ func redisHandover(b *testing.B, r *report) (eight *setting) {
 	const delay = 5 * time.Millisecond // in each direction
 	out := newTable([]column{
 		{"Locks/s", "rate", whole}, {"Fairness", "fairness", twoDecimals},
-		{"Round trip (ms)", "round trip", millis}, {"Handover (round trips)", "handover trips", twoDecimals},
+		{"Round trip (ms)", "round trip", millis}, {"Handover (round trips)", "handover trips", twoDecimals}, holdColumn,
 	}, "Contenders", "Library")
 	measure := func(name string, contenders, clients int, p plan) (t *setting) {
 		b.Run(name, func(b *testing.B) {

@@ -4,6 +4,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"math"
 	"runtime"
 	"runtime/metrics"
@@ -95,11 +96,9 @@ func (l load) work(waiting, bounded context.Context, start time.Time, worker int
 		h, err := mine.acquire(waiting, l.key(worker, i))
 		c.held = time.Since(start)
 		if c.err = err; err == nil {
-			if l.hold > 0 {
-				<-time.After(l.hold)
-			}
+			err = hold(l.hold)
 			c.releasing = time.Since(start)
-			c.err = h.Release(bounded)
+			c.err = errors.Join(err, h.Release(bounded))
 			c.released = time.Since(start)
 		}
 		out = append(out, c)

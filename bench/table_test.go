@@ -62,6 +62,9 @@ type column struct {
 	form         func(float64) string
 }
 
+// holdColumn shows whether the libraries held a contended lock equally long.
+var holdColumn = column{"Hold (ms)", "hold", func(us float64) string { return twoDecimals(us / 1000) }}
+
 // addRow adds the figures of a row, after the given cells and the row's name.
 func (t *table) addRow(s *setting, r row, cells ...string) {
 	cells = append(cells, r.name)

@@ -111,8 +111,8 @@ func (s *servers) contended(rows []row, contenders, clientCount int, p plan) *se
 // from a holder's call of Release to the next return from Acquire.
 func contention(cycles []cycle, contenders int) (m sample, exclusive bool) {
 	wins := make([]float64, contenders)
-	var longest, released, unused time.Duration
-	var handovers float64
+	var longest, released, unused, used time.Duration
+	var holds, handovers float64
 	exclusive = true
 	for _, c := range cycles {
 		longest = max(longest, c.held-c.requested)
@@ -127,16 +127,21 @@ func contention(cycles []cycle, contenders int) (m sample, exclusive bool) {
 			handovers++
 		}
 		wins[c.worker]++
+		used += c.releasing - c.held
+		holds++
 		released = c.releasing
 	}
 	m = sample{"longest": micros(longest), "fairness": slices.Min(wins) / max(slices.Max(wins), 1)}
+	if holds > 0 {
+		m["hold"] = micros(used) / holds
+	}
 	if handovers > 0 {
 		m["handover"] = micros(unused) / handovers
 	}
 	return m, exclusive
 }
 
-func TestContentionMeasuresHandoversAndDetectsOverlap(t *testing.T) {
+func TestContentionMeasuresHoldsAndHandoversAndDetectsOverlap(t *testing.T) {
 	const us = time.Microsecond
 	cycles := []cycle{
 		{worker: 0, held: 10 * us, releasing: 11 * us},
@@ -144,7 +149,7 @@ func TestContentionMeasuresHandoversAndDetectsOverlap(t *testing.T) {
 		{worker: 0, requested: 15 * us, held: 52 * us, releasing: 53 * us},
 		{worker: 1, requested: 30 * us, held: 90 * us, err: context.DeadlineExceeded},
 	}
-	want := sample{"handover": 20, "fairness": 0.5, "longest": 60}
+	want := sample{"hold": 1, "handover": 20, "fairness": 0.5, "longest": 60}
 	if got, exclusive := contention(cycles, 2); !exclusive || !maps.Equal(got, want) {
 		t.Errorf("contention = %v, %t; want %v, true", got, exclusive, want)
 	}
