@@ -1,0 +1,213 @@
+package api_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// clientVia is like fleetClient, but link chooses how the client reaches each store.
+func (b *bed) clientVia(link func(i int) quorum.Store) *quorum.Locker {
+	var members []quorum.Store
+	for i := range b.memory {
+		members = append(members, link(i))
+	}
+	l := b.lockerOf(mustCombine(b.t, quorum.Consensus(), members...))
+	_ = l.Do(b.t.Context(), fmt.Sprint("job ", time.Now().UnixNano()), func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(0))
+	return l
+}
+
+// sparseLink is a link to a server whose values follow many pages of unrelated keys. A page takes as
+// long as a request for a value.
+type sparseLink struct {
+	fleetLink
+	pages int
+}
+
+func (s *sparseLink) ListValues(ctx context.Context, r quorum.Request, from string) (quorum.Page, error) {
+	if err := s.travel(ctx, s.valueTime); err != nil {
+		return quorum.Page{}, err
+	}
+	if page, _ := strconv.Atoi(from); page < s.pages {
+		return quorum.Page{Next: strconv.Itoa(page + 1)}, nil
+	}
+	return s.Store.ListValues(ctx, r, "")
+}
+
+// Nothing fails but the store. A page without values gives the claimant no round trip to publish.
+func TestDistantClaimantDoesNotHoldUpTheListingOfUnrelatedKeys(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		at := func(roundTrip time.Duration) func(int) quorum.Store {
+			return func(i int) quorum.Store { return &sparseLink{fleetLink{Store: b.memory[i], valueTime: roundTrip}, 200} }
+		}
+		b.runJobs(1)
+		b.restartAndWait(0)
+		b.clientVia(at(150 * time.Millisecond))
+		time.Sleep(3 * time.Second)
+		b.clientVia(at(time.Millisecond))
+		within(t, "the copy", b.timeUntilComplete(0), 0, takeoverLimit)
+	})
+}
+
+// Each job closes its Locker with a short timeout, which ends its copy before it can release the claim.
+func TestShortJobsDoNotKeepALongLivedClientFromCopying(t *testing.T) {
+	const interval = 170 * time.Millisecond
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		link := fleetLink{valueTime: 10 * time.Millisecond}
+		b.runJobs(500)
+		b.restartAndWait(0)
+		var jobs sync.WaitGroup
+		var stopped atomic.Bool
+		defer jobs.Wait()
+		defer stopped.Store(true)
+		jobs.Go(func() {
+			for ; !stopped.Load(); time.Sleep(interval) {
+				jobs.Go(func() {
+					l := b.fleetClient(link)
+					time.Sleep(50 * time.Millisecond)
+					ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+					defer cancel()
+					_ = l.Close(ctx)
+				})
+			}
+		})
+		time.Sleep(500 * time.Millisecond)
+		b.fleetClient(link)
+		within(t, "the copy", b.timeUntilComplete(0), 0, 2*takeoverLimit)
+	})
+}
+
+// Two stores restart with their data. The claimant recovers one, and is killed before it recovers the other.
+func TestTakeoverAfterAnotherStoreHasRecoveredDoesNotMakeTokensSkipAhead(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		b.runJobs(1)
+		b.restart(true, 0, 1)
+		b.status()
+		time.Sleep(time.Minute + time.Second)
+		killed := new(atomic.Bool)
+		quick, slow := fleetLink{scanTime: 200 * time.Millisecond, killed: killed}, fleetLink{scanTime: 300 * time.Millisecond, killed: killed}
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		clients.Go(func() { b.fleetClient(quick, slow, quick) })
+		time.Sleep(10 * time.Millisecond)
+		clients.Go(func() { b.fleetClient(fleetLink{scanTime: 300 * time.Millisecond}) })
+		time.Sleep(240 * time.Millisecond)
+		killed.Store(true)
+		b.timeUntilComplete(0)
+		b.checkTokensFollowTheClock(0)
+	})
+}
+
+func (b *bed) checkTokensFollowTheClock(store int) {
+	b.t.Helper()
+	step, err := b.memory[store].ReadStep(b.t.Context(), b.request(""))
+	if lead := time.Duration(step.Base-step.Clock) * time.Second / 223_000; err != nil || lead > time.Second {
+		b.t.Errorf("the tokens are %v ahead of the clock, although one client could scan; error: %v", lead, err)
+	}
+}
+
+// brokenScanLink is a link on which every scan fails after scanTime.
+type brokenScanLink struct{ fleetLink }
+
+func (s *brokenScanLink) HighestCounter(ctx context.Context, _ quorum.Request) (int64, error) {
+	_ = s.travel(ctx, s.scanTime)
+	return 0, context.DeadlineExceeded
+}
+
+func TestFailedScanOfTheClaimantDoesNotMakeTokensSkipAhead(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		b.runJobs(1)
+		b.restartAndWait(0)
+		b.clientVia(func(i int) quorum.Store {
+			return &brokenScanLink{fleetLink{Store: b.memory[i], scanTime: 900 * time.Millisecond}}
+		})
+		time.Sleep(10 * time.Millisecond)
+		b.fleetClient(fleetLink{scanTime: 100 * time.Millisecond})
+		b.timeUntilComplete(0)
+		b.checkTokensFollowTheClock(0)
+	})
+}
+
+// Two stores have lost their data. The claimant is killed during the copy, and then the only store with
+// the values is down for ten seconds. The waiting client has seen that store respond, unlike a new one.
+func TestWaitingClientMakesOthersWaitForAStoreThatFailsDuringTheCopy(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		const jobs = 1000
+		killed, down := new(atomic.Bool), new(atomic.Bool)
+		link, source := fleetLink{valueTime: 10 * time.Millisecond}, fleetLink{valueTime: 10 * time.Millisecond, killed: down}
+		b.down(0) // so that the last store has every value
+		b.runJobs(jobs)
+		b.up(0)
+		b.restartAndWait(0, 1)
+		b.fleetClient(fleetLink{valueTime: link.valueTime, killed: killed})
+		time.Sleep(200 * time.Millisecond)
+		b.fleetClient(link, link, source)
+		time.Sleep(300 * time.Millisecond)
+		killed.Store(true)
+		down.Store(true)
+		time.Sleep(time.Second)
+		b.clientVia(func(i int) quorum.Store {
+			if i < 2 {
+				return b.memory[i]
+			}
+			unreachable := storetest.Spoil(b.memory[i])
+			unreachable.Set(storetest.Always(storetest.Fail(nil)))
+			t.Cleanup(unreachable.Close)
+			return unreachable
+		})
+		time.Sleep(9 * time.Second)
+		down.Store(false)
+		b.awaitSpare()
+		b.down(2)
+		if ran := b.runJobs(jobs); ran != 0 {
+			t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
+		}
+	})
+}
+
+// A hung store makes the survey of a successor slow, and a successor surveys only after the claim has expired.
+func TestHungStoreDoesNotDelayTheTakeoverOfACopy(t *testing.T) {
+	copyTime := func(t *testing.T, withClaimant bool) (took time.Duration) {
+		inLossyBubble(t, 5, func(t *testing.T, b *bed) {
+			defer time.Sleep(time.Minute)
+			client := func(killed *atomic.Bool) {
+				members := b.members()
+				for i, m := range b.memory[:4] {
+					members[i] = &fleetLink{Store: m, valueTime: 10 * time.Millisecond, killed: killed}
+				}
+				l := b.lockerOf(mustCombine(t, quorum.Consensus(), members...), quorum.CallLimit(3*time.Second))
+				go func() { _, _ = l.Inspect(t.Context(), "k") }() // ends with the test
+			}
+			b.runJobs(400)
+			b.restartAndWait(0)
+			b.hang(4)
+			if killed := new(atomic.Bool); withClaimant {
+				client(killed)
+				go func() { // ends with the first copied value
+					timeUntil(func() bool {
+						value, _, _ := b.memory[0].SwapValue(t.Context(), b.request("job-0#once"), "", "")
+						return value != ""
+					})
+					killed.Store(true)
+				}()
+				time.Sleep(100 * time.Millisecond)
+			}
+			client(nil)
+			took = b.timeUntilComplete(0)
+		})
+		return took
+	}
+	within(t, "the copy", copyTime(t, true), 0, copyTime(t, false)+takeoverLimit)
+}
