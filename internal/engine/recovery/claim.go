@@ -2,22 +2,22 @@ package recovery
 
 import "context"
 
-// scanClaim is one attempt to claim the scans of a recovery. All scans of a reading share it, because a
+// claimAttempt is one attempt to claim the scans of a recovery. All scans of a reading share it, because a
 // raise needs every one of them from the same client.
-type scanClaim struct {
+type claimAttempt struct {
 	decided chan struct{}
 	ours    bool
 }
 
-// claimScan implements [CeilingReader.Claim].
-func (r *storeRecovery) claimScan(ctx context.Context) bool {
+// Take implements [ScanClaim].
+func (r *storeRecovery) Take(ctx context.Context) bool {
 	r.d.Lock()
 	quarantine, waited := r.machine.Quarantine(), r.machine.HasYielded()
-	first := r.scanClaim == nil
+	first := r.claim == nil
 	if first {
-		r.scanClaim = &scanClaim{decided: make(chan struct{})}
+		r.claim = &claimAttempt{decided: make(chan struct{})}
 	}
-	claim := r.scanClaim
+	claim := r.claim
 	r.d.Unlock()
 	if first {
 		claim.ours = r.monitor.values.ClaimScan(ctx, r.leaf, quarantine, waited)
@@ -25,4 +25,12 @@ func (r *storeRecovery) claimScan(ctx context.Context) bool {
 	}
 	<-claim.decided // the first caller's ctx bounds this wait
 	return claim.ours
+}
+
+// Release implements [ScanClaim].
+func (r *storeRecovery) Release(ctx context.Context) {
+	r.d.Lock()
+	quarantine := r.machine.Quarantine()
+	r.d.Unlock()
+	r.monitor.values.ReleaseScan(ctx, r.leaf, quarantine)
 }

@@ -20,6 +20,7 @@ type claim struct {
 	Until   time.Time     `json:"until"`
 	Turn    int           `json:"turn,omitempty"`    // of a scan: how often it has been claimed
 	Latency time.Duration `json:"latency,omitempty"` // of a copy: the claimant's round trip to its slowest store
+	Age     time.Duration `json:"age,omitempty"`     // of a copy: how long the claimant has been copying or waiting
 }
 
 const (
@@ -85,12 +86,29 @@ func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, wa
 	return !errors.Is(err, errClaimed)
 }
 
+// ReleaseScan ends this client's claim on the scans early. The claim stays in the record, which counts the turns.
+func (w *Worker) ReleaseScan(ctx context.Context, store int, quarantine string) {
+	if w.set.Stores[store] == nil {
+		return
+	}
+	_, _ = updateRecord(ctx, w.set.Stores[store], func(r *record) error {
+		own := r.Claims[quarantine]
+		if own.By != w.set.clientID() || !own.valid() {
+			return errUnchanged
+		}
+		own.Until = time.Time{}
+		r.Claims[quarantine] = own
+		return nil
+	})
+}
+
 // copyClaim is one client's claim on a copy, or its attempt to get one.
 type copyClaim struct {
 	store   Store // keeps the claim
 	task    string
 	id      string
 	latency time.Duration // see claim.Latency
+	since   time.Time     // see claim.Age
 	held    bool
 }
 
@@ -98,14 +116,16 @@ type copyClaim struct {
 func (c *copyClaim) yieldsTo(r record) bool {
 	other := r.Claims[c.task]
 	muchFaster := slowFactor*c.latency+slowMargin < other.Latency
-	return other.By != c.id && other.valid() && !muchFaster
+	// Otherwise newcomers that exit without a release could keep the claim from a client that stays.
+	muchOlder := time.Since(c.since) > claimPeriod && other.Age < claimPeriod/2
+	return other.By != c.id && other.valid() && !muchFaster && !muchOlder
 }
 
 // put writes the claim into a record with the given latency, unless another client has it.
 func (c *copyClaim) put(r *record, latency time.Duration) {
 	c.held = !c.yieldsTo(*r)
 	if c.held {
-		r.setClaim(c.task, claim{By: c.id, Until: time.Now().Add(claimPeriod), Latency: latency})
+		r.setClaim(c.task, claim{By: c.id, Until: time.Now().Add(claimPeriod), Latency: latency, Age: time.Since(c.since)})
 	}
 }
 
@@ -162,9 +182,9 @@ func (claimedError) Error() string { return errClaimed.Error() }
 // restoreInTurn is like restore, but waits while another client is making progress with the same copy.
 // It returns errClaimed if abandon is closed during that wait.
 func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-chan struct{}) error {
-	for {
+	for since := time.Now(); ; {
 		var claimed claimedError
-		if err := s.restore(ctx, stop); !errors.As(err, &claimed) {
+		if err := s.restore(ctx, stop, since); !errors.As(err, &claimed) {
 			return err
 		}
 		if mayProceed := claimed.claim.awaitTurn(ctx, abandon); !mayProceed {
@@ -174,11 +194,11 @@ func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-cha
 }
 
 // runClaimed calls run, and gives up its claim if the copy is unfinished.
-func (r *restoration) runClaimed(ctx context.Context, stop func() bool) error {
+func (r *restoration) runClaimed(ctx context.Context, stop func() bool, since time.Time) error {
 	v := r.states
 	// Clients may order the stores differently, and must choose the same record.
 	r.claimAt = slices.MinFunc(r.targets, func(i, j int) int { return strings.Compare(r.Stores[i].Name(), r.Stores[j].Name()) })
-	r.claim = &copyClaim{store: r.Stores[r.claimAt], task: r.task(), id: r.clientID()}
+	r.claim = &copyClaim{store: r.Stores[r.claimAt], task: r.task(), id: r.clientID(), since: since}
 	for _, i := range v.filter(v.responded) {
 		r.claim.latency = max(r.claim.latency, v[i].roundTrip)
 	}
@@ -192,24 +212,20 @@ func (r *restoration) runClaimed(ctx context.Context, stop func() bool) error {
 	return r.explain(err, v)
 }
 
-// task identifies the copy by the stores that take part in it. A client never waits for one that
-// reaches other stores, which might lack the last copy of a value.
+// task identifies the copy by its targets and their epochs.
 func (r *restoration) task() string {
-	var stores []string
-	for _, i := range r.states.filter(r.states.responded) {
-		st := r.states[i]
-		stores = append(stores, digest(r.Stores[i].Name(), st.Base, st.Quarantined, st.complete))
+	var targets []string
+	for _, i := range r.targets {
+		targets = append(targets, digest(r.Stores[i].Name(), r.states[i].Base))
 	}
-	slices.Sort(stores)
-	return digest(stores, r.covered)
+	slices.Sort(targets)
+	return digest(targets)
 }
 
-// needsClaim reports whether the client must have the claim to copy a round's keys. found says whether
-// any store is known to have had a value.
-func (r *restoration) needsClaim(pages round, found bool) bool {
+// needsClaim reports whether the client must have the claim to copy a round's keys. If values may be lost,
+// every client copies, because the wait for unavailable stores and the report of a loss depend on what each
+// client has seen.
+func (r *restoration) needsClaim(pages round) bool {
 	short := len(pages.keys) <= concurrency && pages.last // these keys take no longer to copy than to claim
-	// Only a client that has ended the quarantines can tell a total loss from a new set, so it must
-	// reach the end of the listing itself.
-	mayFindNothing := !r.covered && !found
-	return !short && !mayFindNothing
+	return r.covered && !short
 }

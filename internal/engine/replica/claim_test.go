@@ -16,14 +16,11 @@ import (
 type remoteStore struct {
 	Store
 	latency time.Duration
-	down    bool
 	copied  *atomic.Int64 // values that the client has read in order to copy them
 }
 
 func (s remoteStore) Swap(ctx context.Context, key string, old, put core.Value) (core.ValueResponse, error) {
-	if time.Sleep(s.latency); s.down {
-		return core.ValueResponse{}, refuse(key)
-	}
+	time.Sleep(s.latency)
 	if key != RecordKey && s.copied != nil && old == put {
 		s.copied.Add(1)
 	}
@@ -34,14 +31,14 @@ func (s remoteStore) Swap(ctx context.Context, key string, old, put core.Value) 
 func (f *fixture) client(latency time.Duration) (*Set, *atomic.Int64) {
 	copied := new(atomic.Int64)
 	return &Set{
-		Stores: []Store{remoteStore{f.target, latency, false, copied}, remoteStore{f.source, latency, false, nil}, remoteStore{f.stale, latency, false, nil}},
+		Stores: []Store{remoteStore{f.target, latency, copied}, remoteStore{f.source, latency, nil}, remoteStore{f.stale, latency, nil}},
 		Quorum: f.Quorum, WriteQuorum: f.WriteQuorum, ReportLoss: func(string, error) {},
 	}, copied
 }
 
 // abandonClaim leaves the claim of a crashed client, whose clock was ahead by the given time.
 func (f *fixture) abandonClaim(t *testing.T, ahead time.Duration) {
-	r := restoration{Set: &f.Set, states: f.survey(t.Context()), covered: true}
+	r := restoration{Set: &f.Set, states: f.survey(t.Context()), targets: []int{0}}
 	_, err := updateRecord(t.Context(), f.target, func(rec *record) error {
 		rec.Claims = map[string]claim{r.task(): {By: "crashed", Until: time.Now().Add(claimPeriod + ahead)}}
 		return nil
@@ -104,10 +101,10 @@ func TestClientThatStopsGivesUpItsClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
 		first, _ := f.client(0)
-		if err := first.restore(t.Context(), always); !errors.Is(err, errInterrupted) {
+		if err := first.restore(t.Context(), always, time.Now()); !errors.Is(err, errInterrupted) {
 			t.Fatalf("restore = %v", err)
 		}
-		if err := f.restore(t.Context(), never); err != nil {
+		if err := f.restore(t.Context(), never, time.Now()); err != nil {
 			t.Errorf("the next client's restore = %v", err)
 		}
 	})
@@ -129,24 +126,6 @@ func TestNearClientTakesOverFromADistantOne(t *testing.T) {
 		clients.Wait()
 		if n := copied.Load(); n == 0 || n > 3*batchSize || !f.target.complete() {
 			t.Errorf("the distant client copied %d values; complete: %v", n, f.target.complete())
-		}
-	})
-}
-
-func TestClientDoesNotWaitForOneThatReachesFewerStores(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFixture()
-		cutOff, _ := f.client(100 * time.Millisecond)
-		cutOff.Stores[1] = remoteStore{Store: f.source, down: true}
-		var clients sync.WaitGroup
-		defer clients.Wait()
-		clients.Go(func() { _ = NewWorker(cutOff).Restore(t.Context()) })
-		time.Sleep(1200 * time.Millisecond)
-		if a, _ := read(t.Context(), f.target, RecordKey); len(decodeRecord(a.Value).Claims) == 0 {
-			t.Fatal("the client that is cut off has no claim")
-		}
-		if err := f.restore(t.Context(), never); err != nil {
-			t.Errorf("restore = %v", err)
 		}
 	})
 }

@@ -187,7 +187,7 @@ func TestHungStoreDoesNotDelayTheTakeoverOfACopy(t *testing.T) {
 				for i, m := range b.memory[:4] {
 					members[i] = &fleetLink{Store: m, valueTime: 10 * time.Millisecond, killed: killed}
 				}
-				l := b.lockerOf(mustCombine(t, quorum.Consensus(), members...), quorum.CallLimit(3*time.Second))
+				l := b.lockerOf(mustCombine(t, quorum.Consensus(), members...))
 				go func() { _, _ = l.Inspect(t.Context(), "k") }() // ends with the test
 			}
 			b.runJobs(400)

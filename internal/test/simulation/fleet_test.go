@@ -217,7 +217,7 @@ func (f *fleet) checkWork() {
 	if f.mishap != noMishap {
 		allowed = 3
 	}
-	const batch = 128 // a client that takes over from a short-lived one may have missed its last checkpoint
+	const batch = 128 // a takeover can repeat one
 	others := len(f.initial.stores.ids()) - 1
 	claimantFailed := f.mishap != noMishap || f.firstClaimant.Load() != f.firstRaiser.Load() // it may have been about to exit
 	allMayScan := claimantFailed && f.shortLived && f.firstClaimant.Load() != nil            // a client that is about to exit does not become the successor
