@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/replica"
 )
 
 // fleetTest recovers one store per run, for a fraction of the seeds or of the time.
