@@ -1,0 +1,134 @@
+//go:build linux
+
+package redisstore_test
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/redisstore"
+)
+
+// The requests for two keys overlap, so one of them is always blocked when the other ends.
+func TestOverlappingHandoversStopEmptyingThePoolAfterAReload(t *testing.T) {
+	t.Parallel()
+	c := newContest(t)
+	const poolSize = 5
+	s := c.open("&min_idle_conns=" + strconv.Itoa(poolSize))
+	block := func(key string, blocked int) (finish func()) {
+		held, waiter := c.queue(s, key)
+		await(t, "the pool to fill", func() bool { return idleConnections(s) >= poolSize })
+		result := startAcquire(t.Context(), t, s, waiter)
+		c.awaitBlocked(blocked)
+		return func() {
+			mustRelease(t, c.holder, held)
+			if err := result(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	finish := block("first", 1)
+	redisstore.Demote(s)
+	overlap := func(prefix string, handovers int) {
+		for i := range handovers {
+			next := block(prefix+strconv.Itoa(i), 2)
+			finish()
+			finish = next
+		}
+	}
+	accepted := func() int {
+		n, _ := strconv.Atoi(infoOf(t, c.admin, "Stats", "total_connections_received"))
+		return n
+	}
+	overlap("recovery", 5)
+	before := accepted()
+	overlap("later", 20)
+	if opened := accepted() - before; opened > poolSize {
+		t.Errorf("20 handovers long after the reload opened %d connections, want at most %d", opened, poolSize)
+	}
+	finish()
+}
+
+// The two reserved connections stand for a SCAN and for a call of the other worker.
+func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T) {
+	t.Parallel()
+	c := newContest(t, testserver.RedisConfig("user locks on >old ~* &* +@all"))
+	s := fromDSN(t, "redis://locks:old@"+c.addr+"?read_timeout=1h")
+	reserve := func(n int) (giveBack func()) {
+		var closers []func() error
+		for range n {
+			conn := redisstore.Client(s).Conn()
+			if err := conn.Ping(t.Context()).Err(); err != nil {
+				t.Fatal(err)
+			}
+			closers = append(closers, conn.Close)
+		}
+		return func() {
+			for _, closeConn := range closers {
+				_ = closeConn()
+			}
+		}
+	}
+	reserve(redisstore.MaxWorkers + 1)()
+	own := request("own", owner())
+	mustAcquire(t, s, own)
+	held, waiter := c.queue(s, "k")
+	usual := idleConnections(s)
+	result := startAcquire(t.Context(), t, s, waiter)
+	c.awaitBlocked(1)
+	mustDo(t, c.admin, "acl", "setuser", "locks", "resetpass", ">new")
+	giveBack := reserve(usual - 1)
+	if err := s.Release(t.Context(), own); err != nil {
+		t.Errorf("Release beside %d other calls = %v, want it to use an open connection", usual-1, err)
+	}
+	giveBack()
+	mustRelease(t, c.holder, held)
+	_ = result()
+}
+
+func TestHandoverOpensNoConnectionAfterTheStoreHasReconnected(t *testing.T) {
+	t.Parallel()
+	c := newContest(t)
+	s, proxy := c.openBehindProxy()
+	proxy.Cut()
+	await(t, "the store to reconnect", func() bool {
+		_, err := s.Acquire(t.Context(), request(owner().Hex(), owner()))
+		return err == nil
+	})
+	turns := func(prefix string) {
+		for i := range 5 {
+			c.wantHandover(s, prefix+strconv.Itoa(i))
+			redisstore.ExpireLines(s)
+			await(t, "the lines to expire", func() bool { return redisstore.IdleLines(s) == 0 })
+		}
+	}
+	turns("recovery")
+	before := proxy.Traffic().Connections
+	turns("later")
+	if opened := proxy.Traffic().Connections - before; opened != 0 {
+		t.Errorf("five turns in a long queue opened %d connections, want none", opened)
+	}
+}
+
+// FAILOVER pauses the writes of the former primary in the same way.
+func TestProbeReturnsNoConnectionToAFormerPrimary(t *testing.T) {
+	t.Parallel()
+	c, next := newContest(t), newContest(t)
+	s, proxy := c.openBehindProxy()
+	_, waiter := c.queue(s, "k")
+	mustDo(t, c.admin, "client", "pause", 3600000, "write")
+	result := startAcquire(t.Context(), t, s, waiter)
+	c.awaitBlocked(1)
+	proxy.Redirect(next.addr)
+	redisstore.Demote(s)
+	mustAcquire(t, s, request("moved", owner()))
+	mustDo(t, c.admin, "client", "unpause")
+	_ = result() // either server may decide the outcome
+	want := runID(t, next.admin)
+	for range redisstore.MaxWorkers + 1 {
+		if runID(t, redisstore.Client(s)) != want {
+			t.Fatal("a pooled connection leads to the former primary")
+		}
+	}
+}
