@@ -13,6 +13,7 @@ import (
 //
 // A rest mainly delays the reaction to a member that stops. A new member is listed throughout its
 // probation, and a rest ends when a listing may have expired or when a partition of this member ends.
+// A store that reports only an upper bound for the expiry, such as etcd, also delays the reaction to a crash.
 
 const (
 	smallGroup    = 20                    // members that never rest

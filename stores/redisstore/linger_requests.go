@@ -16,6 +16,7 @@ import (
 type lingering struct {
 	client     *redis.Client // nil if no request can linger
 	owned      bool          // the store owns the client
+	loan       loan          // used only if owned
 	closing    chan struct{} // closed by stop
 	goroutines sync.WaitGroup
 
@@ -106,7 +107,11 @@ func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use
 		}()
 		ctx, cancel := request.Bound(ctx, limit)
 		defer cancel()
-		use(ctx)
+		if l.borrowed(n) {
+			l.loan.during(ctx, use)
+		} else {
+			use(ctx)
+		}
 		err = nil
 	}()
 	return done

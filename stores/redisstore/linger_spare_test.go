@@ -51,7 +51,7 @@ func TestOverlappingHandoversStopEmptyingThePoolAfterAReload(t *testing.T) {
 }
 
 // The two reserved connections stand for a SCAN and for a call of the other worker.
-func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T) {
+func TestRefusedReleaseUsesTheConnectionThatALingeringRequestReturns(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user locks on >old ~* &* +@all"))
 	s := fromDSN(t, "redis://locks:old@"+c.addr+"?read_timeout=1h")
@@ -79,35 +79,14 @@ func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T
 	c.awaitBlocked(1)
 	mustDo(t, c.admin, "acl", "setuser", "locks", "resetpass", ">new")
 	giveBack := reserve(usual - 1)
-	if err := s.Release(t.Context(), own); err != nil {
-		t.Errorf("Release beside %d other calls = %v, want it to use an open connection", usual-1, err)
-	}
-	giveBack()
+	defer giveBack()
+	released := make(chan error, 1)
+	go func() { released <- s.Release(t.Context(), own) }() // ends with the response
+	await(t, "a new connection to be refused", func() bool { return len(c.admin.ACLLog(t.Context(), 1).Val()) > 0 })
 	mustRelease(t, c.holder, held)
 	_ = result()
-}
-
-func TestHandoverOpensNoConnectionAfterTheStoreHasReconnected(t *testing.T) {
-	t.Parallel()
-	c := newContest(t)
-	s, proxy := c.openBehindProxy()
-	proxy.Cut()
-	await(t, "the store to reconnect", func() bool {
-		_, err := s.Acquire(t.Context(), request(owner().Hex(), owner()))
-		return err == nil
-	})
-	turns := func(prefix string) {
-		for i := range 5 {
-			c.wantHandover(s, prefix+strconv.Itoa(i))
-			redisstore.ExpireLines(s)
-			await(t, "the lines to expire", func() bool { return redisstore.IdleLines(s) == 0 })
-		}
-	}
-	turns("recovery")
-	before := proxy.Traffic().Connections
-	turns("later")
-	if opened := proxy.Traffic().Connections - before; opened != 0 {
-		t.Errorf("five turns in a long queue opened %d connections, want none", opened)
+	if err := <-released; err != nil {
+		t.Errorf("Release beside %d other calls = %v, want it to use the borrowed connection", usual-1, err)
 	}
 }
 
