@@ -8,17 +8,17 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// loan keeps a borrowed connection from harming the other requests of a client that the store owns; see line.
-// It is a hook of that client.
+// loan is a go-redis hook on a client that the store owns. It protects the client's other requests
+// while the fast handover borrows a connection from the pool; see line.
 type loan struct {
 	store    *Store
-	returned atomic.Pointer[chan struct{}] // closed when the latest borrowed connection is back; nil if it is
+	returned atomic.Pointer[chan struct{}] // closed when the latest borrowed connection is returned, and nil afterward
 }
 
 // borrowerKey marks the context of the requests on a borrowed connection.
 type borrowerKey struct{}
 
-// during calls use, which blocks a connection of the pool.
+// during calls use, which blocks a pooled connection, and marks that connection as borrowed meanwhile.
 func (l *loan) during(ctx context.Context, use func(context.Context)) {
 	b := &l.store.single.batcher
 	returned, closings := make(chan struct{}), b.closings.Load()
@@ -27,13 +27,13 @@ func (l *loan) during(ctx context.Context, use func(context.Context)) {
 	defer l.returned.CompareAndSwap(&returned, nil)
 	use(context.WithValue(ctx, borrowerKey{}, true))
 	if b.closings.Load() != closings {
-		// The pool was emptied without this connection, which may lead to a former primary.
+		// The idle connections were closed while this one was in use, so it may still lead to a former primary.
 		b.discardIdleConnections(ctx)
 	}
 }
 
-// send sends a request. If the server refused a new connection for it while another was borrowed, it
-// sends the request again once that one is back. The server has then not seen the first attempt.
+// send calls attempt. If the server rejects a new connection while another is borrowed, send retries
+// once the borrowed one is returned. That is safe, because the server did not execute the first attempt.
 func (l *loan) send(ctx context.Context, attempt func() error) error {
 	returned := l.returned.Load()
 	err := attempt()
@@ -70,7 +70,8 @@ func (l *loan) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Process
 	}
 }
 
-// isHandshake reports whether a command opens a connection. The request that needs the connection is repeated instead.
+// isHandshake reports whether a command initializes a connection. Such a command is not retried,
+// because send retries the request that needed the connection.
 func isHandshake(cmd redis.Cmder) bool {
 	name := cmd.Name()
 	return name == "hello" || name == "auth"

@@ -2,8 +2,8 @@ package recovery
 
 import "context"
 
-// claimAttempt is one attempt to claim the scans of a recovery. All scans of a reading share it, because a
-// raise needs every one of them from the same client.
+// claimAttempt is one attempt to claim the scans of a recovery. The scans of all other stores in one
+// reading share the attempt, because a client needs all of their results to end the quarantine.
 type claimAttempt struct {
 	decided chan struct{}
 	ours    bool

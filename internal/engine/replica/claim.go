@@ -13,23 +13,24 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// claim tells other clients that one of them is doing a task of a store's recovery. It is only advice:
-// concurrent recoveries are safe, and clients of earlier releases ignore claims and drop them.
+// claim tells other clients that one client is performing a recovery task: the scans or the copy. It is
+// advisory, because concurrent recoveries are safe. Clients of earlier releases ignore claims, and drop
+// them when they write the record.
 type claim struct {
 	By      string        `json:"by"`
 	Until   time.Time     `json:"until"`
-	Turn    int           `json:"turn,omitempty"`    // of a scan: how often it has been claimed
-	Latency time.Duration `json:"latency,omitempty"` // of a copy: the claimant's round trip to its slowest store
-	Age     time.Duration `json:"age,omitempty"`     // of a copy: how long the claimant has been copying or waiting
+	Turn    int           `json:"turn,omitempty"`    // scans only: how many times the task has been claimed
+	Latency time.Duration `json:"latency,omitempty"` // copy only: the claimant's round trip to its slowest store
+	Age     time.Duration `json:"age,omitempty"`     // copy only: how long the claimant has been copying or waiting
 }
 
 const (
 	claimPeriod = 3 * time.Second
-	// claimSkew is how far a claimant's clock may be ahead. Beyond that, its claims are ignored,
-	// because they could outlast a crash for any time.
+	// claimSkew is how far a claimant's clock may be ahead. A claim with more than claimPeriod+claimSkew
+	// left is ignored, because it could block other clients indefinitely after a crash.
 	claimSkew = time.Second
 
-	// A client takes over a copy from a claimant whose round trip is this much longer than its own.
+	// A client takes over a copy if the claimant's round trip exceeds slowFactor times its own plus slowMargin.
 	slowFactor, slowMargin = 4, 20 * time.Millisecond
 )
 
@@ -59,11 +60,11 @@ func (s *Set) clientID() string {
 }
 
 // ClaimScan claims the scans that end a quarantine of a store, and returns false if this client should
-// leave them to another. A store that cannot record a claim delays nobody.
+// leave them to another. It returns true if the store cannot record the claim.
 //
-// A scan shows no progress and cannot be resumed, so its claim is never renewed. It has at most one
-// successor, which must have waited for it and not be about to exit. After that every client scans, so
-// that clients which hang or exit too early cannot keep a better one waiting.
+// A scan reports no progress and cannot be resumed, so its claim is never renewed. Only one more claim
+// may follow, from a client that has waited and is not closing. After that, every client scans, so that
+// clients that hang or exit early cannot keep delaying one that would finish.
 func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, waited bool) bool {
 	if w.set.Stores[store] == nil {
 		return true
@@ -86,7 +87,7 @@ func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, wa
 	return !errors.Is(err, errClaimed)
 }
 
-// ReleaseScan ends this client's claim on the scans early. The claim stays in the record, which counts the turns.
+// ReleaseScan expires this client's claim on the scans. The claim stays in the record to preserve its Turn.
 func (w *Worker) ReleaseScan(ctx context.Context, store int, quarantine string) {
 	if w.set.Stores[store] == nil {
 		return
@@ -104,7 +105,7 @@ func (w *Worker) ReleaseScan(ctx context.Context, store int, quarantine string) 
 
 // copyClaim is one client's claim on a copy, or its attempt to get one.
 type copyClaim struct {
-	store   Store // keeps the claim
+	store   Store // its record contains the claim
 	task    string
 	id      string
 	latency time.Duration // see claim.Latency
@@ -112,16 +113,16 @@ type copyClaim struct {
 	held    bool
 }
 
-// yieldsTo reports whether a record has a claim of another client that this one must respect.
+// yieldsTo reports whether this client must wait for another client's claim in r.
 func (c *copyClaim) yieldsTo(r record) bool {
 	other := r.Claims[c.task]
 	muchFaster := slowFactor*c.latency+slowMargin < other.Latency
-	// Otherwise newcomers that exit without a release could keep the claim from a client that stays.
+	// Without this rule, a series of short-lived clients that never release the claim could starve a long-lived one.
 	muchOlder := time.Since(c.since) > claimPeriod && other.Age < claimPeriod/2
 	return other.By != c.id && other.valid() && !muchFaster && !muchOlder
 }
 
-// put writes the claim into a record with the given latency, unless another client has it.
+// put writes the claim and the given latency into r, unless this client must yield to another.
 func (c *copyClaim) put(r *record, latency time.Duration) {
 	c.held = !c.yieldsTo(*r)
 	if c.held {
@@ -129,7 +130,8 @@ func (c *copyClaim) put(r *record, latency time.Duration) {
 	}
 }
 
-// take returns a [claimedError] if another client has the claim. A store that cannot record it delays nobody.
+// take acquires the claim, or returns a [claimedError] if another client has it. If the store cannot
+// record the claim, the client proceeds as if it held it.
 func (c *copyClaim) take(ctx context.Context) error {
 	_, err := updateRecord(ctx, c.store, func(r *record) error {
 		// The latency is left out until a batch has measured it, because a survey's single sample is unreliable.
@@ -156,8 +158,8 @@ func (c *copyClaim) release(ctx context.Context) {
 	})
 }
 
-// awaitTurn waits until the store is complete, fails, or has no claim to respect. It returns false if
-// ctx is done or abandon is closed first.
+// awaitTurn waits until the store is complete or fails, or this client no longer has to yield. It returns
+// false if ctx is done or abandon is closed first.
 func (c *copyClaim) awaitTurn(ctx context.Context, abandon <-chan struct{}) bool {
 	for since := time.Now(); ; {
 		select {
@@ -180,7 +182,7 @@ type claimedError struct{ claim *copyClaim }
 func (claimedError) Error() string { return errClaimed.Error() }
 
 // restoreInTurn is like restore, but waits while another client is making progress with the same copy.
-// It returns errClaimed if abandon is closed during that wait.
+// It returns errClaimed if ctx is done or abandon is closed during that wait.
 func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-chan struct{}) error {
 	for since := time.Now(); ; {
 		var claimed claimedError
@@ -193,10 +195,10 @@ func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-cha
 	}
 }
 
-// runClaimed calls run, and gives up its claim if the copy is unfinished.
+// runClaimed calls run, and releases the claim if the copy is unfinished.
 func (r *restoration) runClaimed(ctx context.Context, stop func() bool, since time.Time) error {
 	v := r.states
-	// Clients may order the stores differently, and must choose the same record.
+	// Choose by name, because clients may order the stores differently but must use the same record.
 	r.claimAt = slices.MinFunc(r.targets, func(i, j int) int { return strings.Compare(r.Stores[i].Name(), r.Stores[j].Name()) })
 	r.claim = &copyClaim{store: r.Stores[r.claimAt], task: r.task(), id: r.clientID(), since: since}
 	for _, i := range v.filter(v.responded) {
@@ -226,6 +228,6 @@ func (r *restoration) task() string {
 // every client copies, because the wait for unavailable stores and the report of a loss depend on what each
 // client has seen.
 func (r *restoration) needsClaim(pages round) bool {
-	short := len(pages.keys) <= concurrency && pages.last // these keys take no longer to copy than to claim
+	short := len(pages.keys) <= concurrency && pages.last // copying so few keys takes no longer than claiming them
 	return r.covered && !short
 }
