@@ -169,7 +169,7 @@ func TestFenceSetupToleratesAConcurrentReplica(t *testing.T) {
 	for ctx.Err() == nil && !one[bool](t, a.pool, blocked, first.Conn().PgConn().PID()) {
 		time.Sleep(10 * time.Millisecond)
 	}
-	if err := first.Commit(ctx); err != nil {
+	if err := first.Commit(t.Context()); err != nil { // Setup can finish and cancel ctx before the response arrives
 		t.Error(err)
 	}
 }
