@@ -32,8 +32,7 @@ type batcher struct {
 	replicaWait time.Duration // timeout for their acknowledgments
 	onDone      func(*call)   // completes a call started by Store.Begin
 	trust       trust
-	bypassing   atomic.Bool   // the last result of bypassesMainPool
-	closings    atomic.Uint32 // calls of closeIdleConnections
+	bypassing   atomic.Bool // the last result of bypassesMainPool
 
 	mu           sync.Mutex
 	waiting      []*call

@@ -172,15 +172,11 @@ func (b *batcher) testConnection(ctx context.Context, pipelined bool) (err error
 }
 
 // closeIdleConnections empties the client's pools, so that the next request reaches the server
-// that a new process would reach. Connections that are in use are not affected, but see [loan.during].
-func (b *batcher) closeIdleConnections(ctx context.Context) {
-	b.closings.Add(1)
-	b.discardIdleConnections(ctx)
-}
-
-// discardIdleConnections uses the fact that go-redis discards a connection on which it failed to write a
+// that a new process would reach. Connections that are in use are not affected.
+//
+// go-redis has no method for this, but it discards a connection on which it failed to write a
 // command. Nothing is sent, so this also works if the previous server is unresponsive.
-func (b *batcher) discardIdleConnections(ctx context.Context) {
+func (b *batcher) closeIdleConnections(ctx context.Context) {
 	for n := b.client.PoolStats().IdleConns; n > 0; n = min(n-1, b.client.PoolStats().IdleConns) {
 		_ = b.client.Do(ctx, "ping", unwritable{})
 	}
@@ -207,8 +203,7 @@ func (unwritable) MarshalBinary() ([]byte, error) {
 }
 
 // spareConnections is the number of requests that a new Locker sends alongside its first
-// acquisition: it reads the high-water mark and the state of value recovery. Afterward, the pool has
-// one connection more than the batcher needs, which the fast handover uses; see line.
+// acquisition: it reads the high-water mark and the state of value recovery.
 const spareConnections = 2
 
 // warmUp opens spare connections while a client that the store owns loads its first scripts.

@@ -5,7 +5,6 @@ package redisstore_test
 import (
 	"crypto/tls"
 	"errors"
-	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -58,7 +57,7 @@ func (c *contest) blockTwo(s *redisstore.Store) (finish func()) {
 
 func TestFastHandoverTakesTwoConnectionsAndGivesThemBack(t *testing.T) {
 	for name, newStore := range map[string]func(*contest) (*redisstore.Store, *redis.Client){
-		"DSN": func(c *contest) (*redisstore.Store, *redis.Client) { return c.open("&max_idle_conns=2"), nil }, // none is spare
+		"DSN": func(c *contest) (*redisstore.Store, *redis.Client) { return c.open(""), nil },
 		"own client": func(c *contest) (*redisstore.Store, *redis.Client) {
 			own := c.client(redis.Options{})
 			return store(c.t, own), own
@@ -83,126 +82,6 @@ func TestFastHandoverTakesTwoConnectionsAndGivesThemBack(t *testing.T) {
 			})
 			c.wantHandover(s, "afterward")
 		})
-	}
-}
-
-// openBehindProxy returns a new store that has opened its usual connections.
-func (c *contest) openBehindProxy() (*redisstore.Store, *testserver.Proxy) {
-	c.t.Helper()
-	proxy := testserver.NewProxy(c.t, c.addr)
-	proxy.Silence() // so that no request of the warm-up reuses the connection of another
-	s, first := fromDSN(c.t, "redis://"+proxy.Addr+"?read_timeout=1h"), request("first", owner())
-	first.Limit = time.Hour
-	result := startAcquire(c.t.Context(), c.t, s, first)
-	await(c.t, "the store to connect", func() bool { return proxy.OpenConnections() > redisstore.MaxWorkers })
-	proxy.Resume()
-	if err := result(); err != nil {
-		c.t.Fatal(err)
-	}
-	await(c.t, "the connections to be idle", func() bool { return idleConnections(s) > redisstore.MaxWorkers })
-	return s, proxy
-}
-
-func idleConnections(s *redisstore.Store) int { return int(redisstore.Client(s).PoolStats().IdleConns) }
-
-// A waiter learns only one handover ahead that it is next, which is too late to open a connection.
-// In a long queue, its lines have also expired since its previous turn.
-func TestHandoverOfOneKeyOpensNoConnection(t *testing.T) {
-	t.Parallel()
-	c := newContest(t)
-	s, proxy := c.openBehindProxy()
-	for _, key := range []string{"first turn", "after a long queue"} {
-		before := proxy.Traffic()
-		c.wantHandover(s, key)
-		after := proxy.Traffic()
-		if opened := after.Connections - before.Connections; opened != 0 {
-			t.Errorf("%s: the store opened %d connections, want none", key, opened)
-		}
-		if trips := after.RoundTrips - before.RoundTrips; trips > 3 {
-			t.Errorf("%s: %d round trips, want one each to queue, to probe and to linger", key, trips)
-		}
-		redisstore.ExpireLines(s)
-		await(t, "the lines to expire", func() bool { return redisstore.IdleLines(s) == 0 })
-	}
-}
-
-func TestLingeringLeavesAnOpenConnectionToEachWorker(t *testing.T) {
-	t.Parallel()
-	c := newContest(t)
-	s, proxy := c.openBehindProxy()
-	before := proxy.OpenConnections()
-	wantIdle := func(while string) {
-		t.Helper()
-		if n := idleConnections(s); n != redisstore.MaxWorkers {
-			t.Errorf("%d connections are idle while %s, want %d", n, while, redisstore.MaxWorkers)
-		}
-	}
-	finish := c.blockTwo(s)
-	wantIdle("two requests linger")
-	finish()
-	redisstore.ExpireLines(s)
-	await(t, "the separate line to be closed", func() bool { return proxy.OpenConnections() == before })
-
-	c.wantHandover(s, "spare")
-	taken := redisstore.Client(s).Conn()
-	defer taken.Close()
-	if err := taken.Ping(t.Context()).Err(); err != nil {
-		t.Fatal(err)
-	}
-	held, waiter := c.queue(s, "no longer spare")
-	result := startAcquire(t.Context(), t, s, waiter)
-	c.awaitBlocked(1)
-	wantIdle("another request uses the spare connection")
-	mustRelease(t, c.holder, held)
-	if err := result(); err != nil {
-		t.Error(err)
-	}
-}
-
-// cutOnBLPOP is a client hook that emulates a proxy that disconnects on BLPOP, and counts the connections lost.
-func cutOnBLPOP(lost *atomic.Int32) redis.Hook {
-	return wrapCommands(func(cmds []redis.Cmder, send func() error) error {
-		if !slices.ContainsFunc(cmds, isBLPOP) {
-			return send()
-		}
-		lost.Add(1)
-		for _, cmd := range cmds {
-			cmd.SetErr(io.EOF)
-		}
-		return io.EOF
-	})
-}
-
-func TestDisconnectedProbeIsRepeatedOutsideThePool(t *testing.T) {
-	t.Parallel()
-	c := newContest(t)
-	s, proxy := c.openBehindProxy()
-	var lost atomic.Int32
-	redisstore.Client(s).AddHook(cutOnBLPOP(&lost))
-	before := proxy.Traffic().Connections
-	c.wantNoDelay(s, "k")
-	if opened := proxy.Traffic().Connections - before; lost.Load() != 1 || opened != 1 {
-		t.Errorf("the probe broke %d pooled connections and opened %d, want only the spare one and one to repeat it", lost.Load(), opened)
-	}
-}
-
-func TestLingeringReturnsNoConnectionToAFormerPrimary(t *testing.T) {
-	t.Parallel()
-	c, next := newContest(t), newContest(t)
-	s, proxy := c.openBehindProxy()
-	held, waiter := c.queue(s, "k")
-	result := startAcquire(t.Context(), t, s, waiter)
-	c.awaitBlocked(1)
-	proxy.Redirect(next.addr)
-	redisstore.Demote(s)
-	mustAcquire(t, s, request("moved", owner()))
-	mustRelease(t, c.holder, held)
-	_ = result() // the former primary decides the outcome
-	want := runID(t, next.admin)
-	for range redisstore.MaxWorkers + 1 {
-		if runID(t, redisstore.Client(s)) != want {
-			t.Fatal("a pooled connection leads to the former primary")
-		}
 	}
 }
 

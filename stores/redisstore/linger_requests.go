@@ -16,7 +16,6 @@ import (
 type lingering struct {
 	client     *redis.Client // nil if no request can linger
 	owned      bool          // the store owns the client
-	loan       loan          // used only if owned
 	closing    chan struct{} // closed by stop
 	goroutines sync.WaitGroup
 
@@ -32,16 +31,12 @@ type lingering struct {
 func (l *lingering) take(scripts *scriptSet, digest string) *line {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed {
+	if l.closed || !l.reserveConnection() {
 		return nil
 	}
-	ok, pooled := l.reserveConnection()
-	if !ok {
-		return nil
-	}
-	n := l.takeIdle(scripts, pooled)
+	n := l.takeIdle(scripts)
 	if n == nil {
-		n = l.newLine(pooled)
+		n = l.newLine()
 	}
 	n.turn = make(chan struct{}, 1)
 	l.busy[n] = digest
@@ -49,15 +44,12 @@ func (l *lingering) take(scripts *scriptSet, digest string) *line {
 	return n
 }
 
-// takeIdle removes and returns an idle line that is not outdated, or nil. It skips pooled lines
-// unless pooled is set. The caller holds mu.
-func (l *lingering) takeIdle(scripts *scriptSet, pooled bool) *line {
-	for i := len(l.idle) - 1; i >= 0; i-- {
-		n := l.idle[i]
-		if l.pooled(n) && !pooled {
-			continue
-		}
-		l.idle = slices.Delete(l.idle, i, i+1)
+// takeIdle removes and returns an idle line that is not outdated, or nil. The caller holds mu.
+func (l *lingering) takeIdle(scripts *scriptSet) *line {
+	for len(l.idle) > 0 {
+		last := len(l.idle) - 1
+		n := l.idle[last]
+		l.idle = slices.Delete(l.idle, last, last+1)
 		n.expiry.Stop()
 		if !n.outdatedBy(scripts) {
 			return n
@@ -79,7 +71,7 @@ func (l *lingering) put(n *line) {
 		return
 	}
 	l.idle = append(l.idle, n)
-	n.expiry = time.AfterFunc(l.lineTimeout(n), func() { l.expire(n) }) // ends without waiting for the server
+	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends without waiting for the server
 }
 
 // expire discards a line if it is still idle.
@@ -107,11 +99,7 @@ func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use
 		}()
 		ctx, cancel := request.Bound(ctx, limit)
 		defer cancel()
-		if l.borrowed(n) {
-			l.loan.during(ctx, use)
-		} else {
-			use(ctx)
-		}
+		use(ctx)
 		err = nil
 	}()
 	return done

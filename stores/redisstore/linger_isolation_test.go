@@ -5,6 +5,7 @@ package redisstore_test
 import (
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
@@ -51,7 +52,7 @@ func TestOverlappingHandoversStopEmptyingThePoolAfterAReload(t *testing.T) {
 }
 
 // The two reserved connections stand for a SCAN and for a call of the other worker.
-func TestRefusedReleaseUsesTheConnectionThatALingeringRequestReturns(t *testing.T) {
+func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user locks on >old ~* &* +@all"))
 	s := fromDSN(t, "redis://locks:old@"+c.addr+"?read_timeout=1h")
@@ -79,15 +80,12 @@ func TestRefusedReleaseUsesTheConnectionThatALingeringRequestReturns(t *testing.
 	c.awaitBlocked(1)
 	mustDo(t, c.admin, "acl", "setuser", "locks", "resetpass", ">new")
 	giveBack := reserve(usual - 1)
-	defer giveBack()
-	released := make(chan error, 1)
-	go func() { released <- s.Release(t.Context(), own) }() // ends with the response
-	await(t, "a new connection to be refused", func() bool { return len(c.admin.ACLLog(t.Context(), 1).Val()) > 0 })
+	if err := s.Release(t.Context(), own); err != nil {
+		t.Errorf("Release beside %d other calls = %v, want it to use an open connection", usual-1, err)
+	}
+	giveBack()
 	mustRelease(t, c.holder, held)
 	_ = result()
-	if err := <-released; err != nil {
-		t.Errorf("Release beside %d other calls = %v, want it to use the borrowed connection", usual-1, err)
-	}
 }
 
 // FAILOVER pauses the writes of the former primary in the same way.
@@ -111,3 +109,42 @@ func TestProbeReturnsNoConnectionToAFormerPrimary(t *testing.T) {
 		}
 	}
 }
+
+func TestLingeringReturnsNoConnectionToAFormerPrimary(t *testing.T) {
+	t.Parallel()
+	c, next := newContest(t), newContest(t)
+	s, proxy := c.openBehindProxy()
+	held, waiter := c.queue(s, "k")
+	result := startAcquire(t.Context(), t, s, waiter)
+	c.awaitBlocked(1)
+	proxy.Redirect(next.addr)
+	redisstore.Demote(s)
+	mustAcquire(t, s, request("moved", owner()))
+	mustRelease(t, c.holder, held)
+	_ = result() // the former primary decides the outcome
+	want := runID(t, next.admin)
+	for range redisstore.MaxWorkers + 1 {
+		if runID(t, redisstore.Client(s)) != want {
+			t.Fatal("a pooled connection leads to the former primary")
+		}
+	}
+}
+
+// openBehindProxy returns a new store that has opened its usual connections.
+func (c *contest) openBehindProxy() (*redisstore.Store, *testserver.Proxy) {
+	c.t.Helper()
+	proxy := testserver.NewProxy(c.t, c.addr)
+	proxy.Silence() // so that no request of the warm-up reuses the connection of another
+	s, first := fromDSN(c.t, "redis://"+proxy.Addr+"?read_timeout=1h"), request("first", owner())
+	first.Limit = time.Hour
+	result := startAcquire(c.t.Context(), c.t, s, first)
+	await(c.t, "the store to connect", func() bool { return proxy.OpenConnections() > redisstore.MaxWorkers })
+	proxy.Resume()
+	if err := result(); err != nil {
+		c.t.Fatal(err)
+	}
+	await(c.t, "the connections to be idle", func() bool { return idleConnections(s) > redisstore.MaxWorkers })
+	return s, proxy
+}
+
+func idleConnections(s *redisstore.Store) int { return int(redisstore.Client(s).PoolStats().IdleConns) }
