@@ -27,6 +27,13 @@ type TakeOver struct {
 
 const takeOverKind = "QUORUM_TAKEOVER"
 
+// Each case has its own key. A store reports a crash until it has seen a release, so a store outside the
+// next quorum could report the crash of the first case in the second.
+const (
+	crashKey  = "crashed-job"
+	resumeKey = "resumed-job"
+)
+
 // Run tests both cases. The calling test may only start servers; see [Soak.Run].
 func (o TakeOver) Run(t *testing.T) {
 	if Worker() {
@@ -35,8 +42,8 @@ func (o TakeOver) Run(t *testing.T) {
 	}
 	l := o.locker(t, longTimeouts...)
 	Initialize(t, l)
-	token := o.testKilledHolder(t, l)
-	o.testResume(t, l, token)
+	o.testKilledHolder(t, l)
+	o.testResume(t, l)
 }
 
 // locker returns a Locker with Options and then overrides applied.
@@ -59,25 +66,29 @@ func (o TakeOver) locker(t *testing.T, overrides ...quorum.Option) *quorum.Locke
 }
 
 // testKilledHolder tests that the next holder learns that the previous one crashed.
-func (o TakeOver) testKilledHolder(t *testing.T, l *quorum.Locker) int64 {
+func (o TakeOver) testKilledHolder(t *testing.T, l *quorum.Locker) {
 	other, _ := o.startHolder(t, "killed")
-	if _, err := l.TryAcquire(t.Context(), "job"); !errors.Is(err, quorum.ErrHeld) {
+	if _, err := l.TryAcquire(t.Context(), crashKey); !errors.Is(err, quorum.ErrHeld) {
 		t.Fatalf("TryAcquire while the other process holds the lock = %v, want ErrHeld", err)
 	}
 	_ = other.Process.Kill()
 	_ = other.Wait()
-	lease := Acquire(t, l, "job")
+	lease := Acquire(t, l, crashKey)
 	if lease.Previous() != quorum.PreviousExpired {
 		t.Errorf("after SIGKILL, Previous() = %v, want expired", lease.Previous())
 	}
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
-	return lease.Token()
 }
 
 // testResume tests that a process can resume another's lease.
-func (o TakeOver) testResume(t *testing.T, l *quorum.Locker, last int64) {
+func (o TakeOver) testResume(t *testing.T, l *quorum.Locker) {
+	earlier := Acquire(t, l, resumeKey)
+	last := earlier.Token()
+	if err := earlier.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	other, text := o.startHolder(t, "marshal")
 	if err := other.Wait(); err != nil { // it closed its Locker, and released nothing
 		t.Fatal(err)
@@ -89,13 +100,13 @@ func (o TakeOver) testResume(t *testing.T, l *quorum.Locker, last int64) {
 	if lease.Token() <= last || lease.Err() != nil {
 		t.Errorf("resumed lease: token %d after %d, %v", lease.Token(), last, lease.Err())
 	}
-	if _, err := l.TryAcquire(t.Context(), "job"); !errors.Is(err, quorum.ErrHeld) {
+	if _, err := l.TryAcquire(t.Context(), resumeKey); !errors.Is(err, quorum.ErrHeld) {
 		t.Errorf("TryAcquire while the resumed lease is held = %v, want ErrHeld", err)
 	}
 	if err := lease.Release(t.Context()); err != nil {
 		t.Errorf("release the resumed lease: %v", err)
 	}
-	next := Acquire(t, l, "job")
+	next := Acquire(t, l, resumeKey)
 	if next.Previous() != quorum.PreviousReleased || next.Token() <= lease.Token() {
 		t.Errorf("after a release, Previous() = %v, want released; token %d after %d",
 			next.Previous(), next.Token(), lease.Token())
@@ -131,14 +142,14 @@ func (o TakeOver) startHolder(t *testing.T, kind string) (*exec.Cmd, string) {
 // work runs in the other process.
 func (o TakeOver) work(t *testing.T) {
 	if os.Getenv(takeOverKind) == "marshal" {
-		text, err := Acquire(t, o.locker(t, longTimeouts...), "job").Marshal()
+		text, err := Acquire(t, o.locker(t, longTimeouts...), resumeKey).Marshal()
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, _ = os.Stdout.WriteString("held " + string(text) + "\n")
 		return
 	}
-	Acquire(t, o.locker(t, quorum.MaxTTL(time.Minute)), "job") // the MaxTTL of steady
+	Acquire(t, o.locker(t, quorum.MaxTTL(time.Minute)), crashKey) // the MaxTTL of steady
 	_, _ = os.Stdout.WriteString("held \n")
 	select { // it is killed
 	case <-t.Context().Done():
