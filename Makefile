@@ -28,7 +28,7 @@ check: rules ## run gofmt, go vet, staticcheck and the repository's own rules; P
 	"$$(GOWORK=off go -C internal/test/tools tool -n staticcheck)" $(or $(PACKAGES),$(all))
 
 rules:
-	go test -vet=off -timeout 0 -run '^TestRules' ./internal/test/repocheck
+	go test -vet=off -count=1 -timeout 0 -run '^TestRules' ./internal/test/repocheck
 
 # These packages and their dependencies include all code for particular systems. Optimizing would only cost time.
 cross_packages := ./clock ./internal/platform ./internal/testserver ./stores/filestore ./stores/sqlitestore ./cmd/quorum ./cmd/quorum/internal/job
