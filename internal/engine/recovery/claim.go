@@ -1,6 +1,12 @@
 package recovery
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
+)
 
 // claimAttempt is one attempt to claim the scans of a recovery. The scans of all other stores in one
 // reading share the attempt, because a client needs all of their results to end the quarantine.
@@ -28,9 +34,27 @@ func (r *storeRecovery) Take(ctx context.Context) bool {
 }
 
 // Release implements [ScanClaim].
-func (r *storeRecovery) Release(ctx context.Context) {
+func (r *storeRecovery) Release(ctx context.Context) (awaited bool) {
+	return r.monitor.values.ReleaseScan(ctx, r.leaf, r.quarantine())
+}
+
+// AwaitOthers implements [ScanClaim].
+func (r *storeRecovery) AwaitOthers(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	client, quarantine := r.monitor.client, r.quarantine()
+	reader := CeilingReader{Request: client.Request}
+	for start := time.Now(); ctx.Err() == nil; {
+		a, err := reader.readRecord(ctx, client.Stores[r.leaf])
+		if err == nil && a.Step.Quarantine != quarantine {
+			return
+		}
+		delay.Sleep(ctx, core.ClaimPause(time.Since(start)))
+	}
+}
+
+func (r *storeRecovery) quarantine() string {
 	r.d.Lock()
-	quarantine := r.machine.Quarantine()
-	r.d.Unlock()
-	r.monitor.values.ReleaseScan(ctx, r.leaf, quarantine)
+	defer r.d.Unlock()
+	return r.machine.Quarantine()
 }

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // claim tells other clients that one client is performing a recovery task: the scans or the copy. It is
@@ -15,12 +17,13 @@ type claim struct {
 	By      string        `json:"by"`
 	Until   time.Time     `json:"until"`
 	Turn    int           `json:"turn,omitempty"`    // scans only: how many times the task has been claimed
+	Awaited []string      `json:"awaited,omitempty"` // scans only: the claimants for which another client has waited
 	Latency time.Duration `json:"latency,omitempty"` // copy only: the claimant's round trip to its slowest store
 	Age     time.Duration `json:"age,omitempty"`     // copy only: how long the claimant has been copying or waiting
 }
 
 const (
-	claimPeriod = 3 * time.Second
+	claimPeriod = core.ClaimPeriod
 	// claimSkew is how far a claimant's clock may be ahead. A claim with more than claimPeriod+claimSkew
 	// left is ignored, because it could block other clients indefinitely after a crash.
 	claimSkew = time.Second

@@ -94,15 +94,29 @@ func (claimedError) Error() string { return errClaimed.Error() }
 // restoreInTurn is like restore, but waits while another client is making progress with the same copy.
 // It returns errClaimed if ctx is done or abandon is closed during that wait.
 func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-chan struct{}) error {
-	for since := time.Now(); ; {
+	since := time.Now()
+	v := s.survey(ctx)
+	for {
 		var claimed claimedError
-		if err := s.restore(ctx, stop, since); !errors.As(err, &claimed) {
+		if err := s.restore(ctx, v, stop, since); !errors.As(err, &claimed) {
 			return err
 		}
 		if mayProceed := claimed.claim.awaitTurn(ctx, abandon); !mayProceed {
 			return errClaimed
 		}
+		v = s.surveyAfterWait(ctx, v)
 	}
+}
+
+// surveyAfterWait returns a current survey. A client waits only for a copy that needs none of the stores that
+// have failed in v. They are therefore skipped, since they may hang, unless a source has failed too.
+func (s *Set) surveyAfterWait(ctx context.Context, v survey) survey {
+	sources := v.filter(v.complete)
+	s.refresh(ctx, v)
+	if slices.ContainsFunc(sources, func(i int) bool { return !v.complete(i) }) {
+		return s.survey(ctx)
+	}
+	return v
 }
 
 // runClaimed calls run, and releases the claim if the copy is unfinished.

@@ -3,11 +3,12 @@ package replica
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 )
 
 // ClaimScan claims the scans that end a quarantine of a store, and returns false if this client should
-// leave them to another. It returns true if the store cannot record the claim.
+// leave them to another. It returns true if the store cannot record the claim or the wait.
 //
 // A scan reports no progress and cannot be resumed, so its claim is never renewed. Only one more claim
 // may follow, from a client that has waited and is not closing. After that, every client scans, so that
@@ -20,32 +21,41 @@ func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, wa
 	if waited && !w.isClosing() {
 		turns = 2
 	}
+	mustWait := false
 	_, err := updateRecord(ctx, w.set.Stores[store], func(r *record) error {
 		last := r.Claims[quarantine]
+		mustWait = last.valid() && last.By != id
 		switch {
-		case last.valid() && last.By != id:
-			return errClaimed
-		case last.valid() || last.Turn >= turns:
+		case mustWait && !slices.Contains(last.Awaited, last.By):
+			last.Awaited = append(last.Awaited, last.By)
+			r.setClaim(quarantine, last)
+		case mustWait, last.valid(), last.Turn >= turns:
 			return errUnchanged
+		default:
+			r.setClaim(quarantine, claim{By: id, Until: time.Now().Add(claimPeriod), Turn: last.Turn + 1, Awaited: last.Awaited})
 		}
-		r.setClaim(quarantine, claim{By: id, Until: time.Now().Add(claimPeriod), Turn: last.Turn + 1})
 		return nil
 	})
-	return !errors.Is(err, errClaimed)
+	recorded := err == nil || errors.Is(err, errUnchanged)
+	return !mustWait || !recorded
 }
 
-// ReleaseScan expires this client's claim on the scans. The claim stays in the record to preserve its Turn.
-func (w *Worker) ReleaseScan(ctx context.Context, store int, quarantine string) {
+// ReleaseScan expires this client's claim on the scans, and reports whether another client has waited for
+// it. The claim stays in the record to preserve its Turn.
+func (w *Worker) ReleaseScan(ctx context.Context, store int, quarantine string) (awaited bool) {
 	if w.set.Stores[store] == nil {
-		return
+		return false
 	}
+	id := w.set.clientID()
 	_, _ = updateRecord(ctx, w.set.Stores[store], func(r *record) error {
-		own := r.Claims[quarantine]
-		if own.By != w.set.clientID() || !own.valid() {
+		last := r.Claims[quarantine]
+		awaited = slices.Contains(last.Awaited, id)
+		if last.By != id || !last.valid() {
 			return errUnchanged
 		}
-		own.Until = time.Time{}
-		r.Claims[quarantine] = own
+		last.Until = time.Time{}
+		r.Claims[quarantine] = last
 		return nil
 	})
+	return awaited
 }

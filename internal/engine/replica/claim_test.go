@@ -101,10 +101,10 @@ func TestClientThatStopsGivesUpItsClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()
 		first, _ := f.client(0)
-		if err := first.restore(t.Context(), always, time.Now()); !errors.Is(err, errInterrupted) {
+		if err := first.restoreOnce(t.Context(), always); !errors.Is(err, errInterrupted) {
 			t.Fatalf("restore = %v", err)
 		}
-		if err := f.restore(t.Context(), never, time.Now()); err != nil {
+		if err := f.restoreOnce(t.Context(), never); err != nil {
 			t.Errorf("the next client's restore = %v", err)
 		}
 	})

@@ -3,7 +3,6 @@ package api_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -78,15 +77,11 @@ func (s *fleetLink) ListValues(ctx context.Context, r quorum.Request, from strin
 // fleetClient returns a client that has used a lock, and has thereby noticed any quarantine. The last link
 // applies to the remaining stores.
 func (b *bed) fleetClient(links ...fleetLink) *quorum.Locker {
-	var members []quorum.Store
-	for i, m := range b.memory {
+	return b.clientVia(func(i int) quorum.Store {
 		link := links[min(i, len(links)-1)]
-		link.Store = m
-		members = append(members, &link)
-	}
-	l := b.lockerOf(mustCombine(b.t, quorum.Consensus(), members...))
-	_ = l.Do(b.t.Context(), fmt.Sprint("job ", time.Now().UnixNano()), func(context.Context, *quorum.Lease) error { return nil }, quorum.Wait(0))
-	return l
+		link.Store = b.memory[i]
+		return &link
+	})
 }
 
 // restartAndWait restarts stores without their data, and lets the quarantine elapse while no client is running.
@@ -197,22 +192,6 @@ func TestClaimantKilledLateInItsScanDelaysTheRecoveryByFiveSecondsAtMost(t *test
 		b.fleetClient(fleetLink{scanTime: scanTime})
 		time.AfterFunc(3500*time.Millisecond, func() { killed.Store(true) })
 		within(t, "the recovery", b.timeUntilComplete(0), 0, scanTime+takeoverLimit)
-	})
-}
-
-func TestHungScanOfOneClientDoesNotMakeTokensSkipAhead(t *testing.T) {
-	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
-		defer time.Sleep(time.Minute)
-		b.runJobs(1)
-		b.restartAndWait(0)
-		b.fleetClient(fleetLink{scanTime: time.Hour})
-		time.Sleep(10 * time.Millisecond)
-		b.fleetClient(fleetLink{scanTime: 3500 * time.Millisecond})
-		b.timeUntilComplete(0)
-		step, err := b.memory[0].ReadStep(t.Context(), b.request(""))
-		if lead := time.Duration(step.Base-step.Clock) * time.Second / 223_000; err != nil || lead > time.Second {
-			t.Errorf("the tokens are %v ahead of the clock, although one client could scan; error: %v", lead, err)
-		}
 	})
 }
 

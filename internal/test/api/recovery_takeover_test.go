@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -41,7 +42,7 @@ func (s *sparseLink) ListValues(ctx context.Context, r quorum.Request, from stri
 	return s.Store.ListValues(ctx, r, "")
 }
 
-// Nothing fails but the store. A page without values gives the claimant no round trip to publish.
+// A nearer client takes over even if the claimant has found no value to copy yet.
 func TestDistantClaimantDoesNotHoldUpTheListingOfUnrelatedKeys(t *testing.T) {
 	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
 		defer time.Sleep(time.Minute)
@@ -139,6 +140,49 @@ func TestFailedScanOfTheClaimantDoesNotMakeTokensSkipAhead(t *testing.T) {
 	})
 }
 
+func TestHungScanOfOneClientDoesNotMakeTokensSkipAhead(t *testing.T) {
+	for _, scanTime := range []time.Duration{3500 * time.Millisecond, 7 * time.Second, core.ScanLimit - 100*time.Millisecond} {
+		t.Run(scanTime.String(), func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Minute)
+				b.runJobs(1)
+				b.restartAndWait(0)
+				b.fleetClient(fleetLink{scanTime: time.Hour})
+				time.Sleep(10 * time.Millisecond)
+				b.fleetClient(fleetLink{scanTime: scanTime})
+				b.timeUntilComplete(0)
+				b.checkTokensFollowTheClock(0)
+			})
+		})
+	}
+}
+
+func TestFailedScansDelayARecoveryOnlyIfAnotherClientHasWaited(t *testing.T) {
+	const slack = 100 * time.Millisecond
+	for name, c := range map[string]struct {
+		clients         int
+		scanTime, limit time.Duration
+	}{
+		"one client, three errors": {1, time.Second, 3*time.Second + slack},
+		"one client, timeout":      {1, time.Hour, core.ScanLimit + slack},
+		"five clients, timeout":    {5, time.Hour, core.ScanLimit + takeoverLimit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Minute)
+				b.runJobs(1)
+				b.restartAndWait(0)
+				for range c.clients {
+					b.clientVia(func(i int) quorum.Store {
+						return &brokenScanLink{fleetLink{Store: b.memory[i], scanTime: c.scanTime}}
+					})
+				}
+				within(t, "the recovery", b.timeUntilComplete(0), 0, c.limit)
+			})
+		})
+	}
+}
+
 // Two stores have lost their data. The claimant is killed during the copy, and then the only store with
 // the values is down for ten seconds. The waiting client has seen that store respond, unlike a new one.
 func TestWaitingClientMakesOthersWaitForAStoreThatFailsDuringTheCopy(t *testing.T) {
@@ -177,7 +221,7 @@ func TestWaitingClientMakesOthersWaitForAStoreThatFailsDuringTheCopy(t *testing.
 	})
 }
 
-// A hung store makes the survey of a successor slow, and a successor surveys only after the claim has expired.
+// The successor has waited for the hung store once, and does not do so again when the claim expires.
 func TestHungStoreDoesNotDelayTheTakeoverOfACopy(t *testing.T) {
 	copyTime := func(t *testing.T, withClaimant bool) (took time.Duration) {
 		inLossyBubble(t, 5, func(t *testing.T, b *bed) {
@@ -187,7 +231,7 @@ func TestHungStoreDoesNotDelayTheTakeoverOfACopy(t *testing.T) {
 				for i, m := range b.memory[:4] {
 					members[i] = &fleetLink{Store: m, valueTime: 10 * time.Millisecond, killed: killed}
 				}
-				l := b.lockerOf(mustCombine(t, quorum.Consensus(), members...))
+				l := b.lockerOf(mustCombine(t, quorum.Consensus(), members...), quorum.CallLimit(3*time.Second))
 				go func() { _, _ = l.Inspect(t.Context(), "k") }() // ends with the test
 			}
 			b.runJobs(400)
