@@ -1,0 +1,83 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// cutOffClient is like fleetClient, but the last of three stores rejects the client's connections.
+func (b *bed) cutOffClient(link fleetLink) {
+	b.clientVia(func(i int) quorum.Store {
+		if i < 2 {
+			link := link
+			link.Store = b.memory[i]
+			return &link
+		}
+		unreachable := storetest.Spoil(b.memory[i])
+		unreachable.Set(storetest.Always(refuseConnection))
+		b.t.Cleanup(unreachable.Close)
+		return unreachable
+	})
+}
+
+// The claimant cannot reach the only store that still has the values. Its wait for that store ends while
+// a client that reaches every store is still waiting for the claim.
+func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
+	const jobs, maxTTL, scanTime = 20, time.Minute, 100 * time.Millisecond
+	for name, c := range map[string]struct{ idle, claimantScan time.Duration }{
+		"the wait ends during the claim": {maxTTL - 3*time.Second, scanTime},
+		"the wait has ended":             {time.Hour, 10 * scanTime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Minute)
+				b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1) // writes reach only the fastest quorum
+				b.runJobs(jobs)
+				b.up(1)
+				b.restartAndWait(0)
+				time.Sleep(c.idle)
+				go b.cutOffClient(fleetLink{scanTime: c.claimantScan, valueTime: time.Millisecond}) // ends with the recovery
+				time.Sleep(10 * time.Millisecond)
+				b.fleetClient(fleetLink{scanTime: scanTime, valueTime: time.Millisecond})
+				b.timeUntilComplete(0)
+				time.Sleep(10 * time.Second)
+				b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 2) // the other two are the fastest quorum
+				if ran := b.runJobs(jobs); ran != 0 || b.lossReported() {
+					t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
+				}
+			})
+		})
+	}
+}
+
+// The claimant is a short job that exits normally. The client that cannot reach a store
+// starts long after the waiting client would have finished on its own.
+func TestSuccessorThatCannotReachAStoreLosesNoValues(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Minute)
+		const jobs = 20
+		link := fleetLink{scanTime: 200 * time.Millisecond, valueTime: time.Millisecond}
+		b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1)
+		b.runJobs(jobs)
+		b.up(1)
+		b.restartAndWait(0)
+		time.Sleep(time.Hour)
+		job := b.fleetClient(link)
+		time.Sleep(10 * time.Millisecond)
+		b.fleetClient(link)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_ = job.Close(ctx)
+		time.Sleep(2900 * time.Millisecond)
+		b.cutOffClient(link)
+		time.Sleep(10 * time.Second)
+		b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 2)
+		if ran := b.runJobs(jobs); ran != 0 || b.lossReported() {
+			t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
+		}
+	})
+}
