@@ -78,7 +78,8 @@ func BenchmarkUnrelatedKeys(b *testing.B) {
 	})
 }
 
-const shortQuarantine = 4 * time.Second
+// shortQuarantine leaves time for claims on the scans, as the default MaxTTL does.
+const shortQuarantine = 20 * time.Second
 
 // measureRecovery restarts one Redis server without its data, while each client takes a free lock once a
 // second. It measures until the server has all values again and no scan is running.

@@ -18,6 +18,10 @@ type claimAttempt struct {
 // Take implements [ScanClaim].
 func (r *storeRecovery) Take(ctx context.Context) bool {
 	r.d.Lock()
+	if !r.machine.UsesClaims() {
+		r.d.Unlock()
+		return true
+	}
 	quarantine, waited := r.machine.Quarantine(), r.machine.HasYielded()
 	first := r.claim == nil
 	if first {

@@ -24,12 +24,13 @@ func (b *bed) cutOffClient(link fleetLink) {
 	})
 }
 
-// The claimant cannot reach the only store that still has the values. Its wait for that store ends while
-// a client that reaches every store is still waiting for the claim.
+// The claimant cannot reach the only store that still has the values. A client that reaches every store
+// finishes the recovery before the claimant gives up on that store.
 func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
 	const jobs, maxTTL, scanTime = 20, time.Minute, 100 * time.Millisecond
 	for name, c := range map[string]struct{ idle, claimantScan time.Duration }{
 		"the wait ends during the claim": {maxTTL - 3*time.Second, scanTime},
+		"the claim is just in time":      {maxTTL - 13*time.Second, scanTime},
 		"the wait has ended":             {time.Hour, 10 * scanTime},
 	} {
 		t.Run(name, func(t *testing.T) {

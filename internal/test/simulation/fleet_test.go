@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/replica"
 )
 
@@ -28,7 +29,7 @@ func drawFleetScenario(r *random, on features) *scenario {
 	for _, f := range on.among([]feature{useAsync, useDrift, useObserver}) {
 		kept[f] = true
 	}
-	ttl := pick(r, shortestTTL, 7*time.Second)
+	ttl := pick(r, shortestTTL, 20*time.Second, 25*time.Second)
 	sc := &scenario{on: kept, clients: pick(r, 2, 4, 10), maxTTLs: []time.Duration{ttl}, length: time.Minute}
 	stores := 3
 	if sc.clients < 10 { // more clients and stores would exceed busyLimit
@@ -221,7 +222,8 @@ func (f *fleet) checkWork() {
 	others := len(f.initial.stores.ids()) - 1
 	claimantFailed := f.mishap != noMishap || f.firstClaimant.Load() != f.firstRaiser.Load() // it may have been about to exit
 	allMayScan := claimantFailed && f.shortLived && f.firstClaimant.Load() != nil            // a client that is about to exit does not become the successor
-	tooManyScans := !allMayScan && float64(f.scans) > allowed*float64(others)
+	timeForClaims := f.initial.maxTTL > core.ScanLimit                                       // see core.Recovery.UsesClaims
+	tooManyScans := timeForClaims && !allMayScan && float64(f.scans) > allowed*float64(others)
 	tooManyCopies := float64(f.reads) > max(allowed*float64(f.values), float64(f.values+batch))
 	if tooManyScans || tooManyCopies {
 		f.fail("waste/recovery", "%d scans of %d stores and %d copies of %d values, after %s", f.scans, others, f.reads, f.values, f.mishap)
