@@ -2,7 +2,6 @@ package core
 
 import (
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorum/clock"
 )
@@ -261,22 +260,6 @@ func (q *Quorum) rulesOutSuccessor(now clock.Instant, s Mask) bool {
 	}
 	oldQuorumSuffices := q.awaitsJointQuorum() && now < q.until && !q.cfg.Bugs.has(BugOldQuorumNeverSuffices)
 	return oldQuorumSuffices && q.cfg.Bridge.Old.Met(s)
-}
-
-// A lease that is joining further stores repeats its round after joinPause, doubling up to maxJoinRounds times.
-const (
-	joinPause     = 25 * time.Millisecond
-	maxJoinRounds = 8
-)
-
-// scheduleJoinRound moves the next renewal forward while the lease lacks a joint quorum, because a membership
-// change waits for it, or while a resumed lease needs another round for its spare vote.
-func (l *Lease) scheduleJoinRound(now clock.Instant) {
-	lacksSpare := l.q.joinsUnraised(now) && l.q.membersWhere(func(m *member) bool { return m.retriable() && m.overtaken }) != 0
-	if (l.q.position == PositionBridge || lacksSpare) && l.cfg.RenewEvery > 0 && l.joinRounds < maxJoinRounds {
-		l.renewAt = min(l.renewAt, now.Add(joinPause<<l.joinRounds))
-		l.joinRounds++
-	}
 }
 
 // QueuePosition is a waiter's place in the stores' queues. The zero QueuePosition is at the back.
