@@ -51,13 +51,13 @@ func (q *Quorum) obstacleIn(now clock.Instant, a Response) obstacleHash {
 // attempt in progress, and can succeed once that vote is released. Like oldHolder, it assumes equal TTLs.
 func (q *Quorum) occupiedByAttempt(now clock.Instant, a Response) bool {
 	newVote := a.Left > 0 && q.ttl-a.Left <= q.cfg.CallLimit
-	staysAhead := a.Token > q.maxToken && q.mayGrantLate(now)
+	staysAhead := a.Token > q.targetToken && q.mayGrantLate(now)
 	return newVote && !staysAhead && !a.Forced
 }
 
 // needsSecondRaise reports whether a repair was rejected by a counter that is beyond the only raise of this round.
 func (q *Quorum) needsSecondRaise(now clock.Instant, a Response) bool {
-	beyondRaise := a.Token > max(q.maxToken, q.rejectedCounter+raiseAhead)
+	beyondRaise := a.Token > max(q.targetToken, q.raiseAbove+raiseAhead)
 	return beyondRaise && !q.mayGrantLate(now) && !a.Forced
 }
 

@@ -27,7 +27,7 @@ func (l *Lease) Leftovers() Leftovers {
 		return Leftovers{}
 	}
 	left := Leftovers{Key: q.identity.Key, TTL: max(q.ttl, q.round.ttl), mode: q.mode, owner: Owner{q.identity.ID, q.attempt}, cfg: q.cfg}
-	left.Token = q.maxToken
+	left.Token = q.targetToken
 	left.Lost = rollsBack && l.end == EndDecided && l.lastFailure == FailureHeld
 	for i := range q.members {
 		m := &q.members[i]

@@ -193,7 +193,7 @@ func (q *Quorum) RequestReady(now clock.Instant, ready Mask, counter int64) {
 	q.turnsOnly = true
 	q.requestedCount = 0
 	q.start = now
-	q.maxToken = counter + 1
+	q.targetToken = counter + 1
 	q.backfillDue = false
 	for i := range q.members {
 		q.members[i].reset()

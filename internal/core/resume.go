@@ -90,8 +90,8 @@ func (q *Quorum) resumableVotes() Mask { return q.Votes() &^ q.votesAboveToken()
 // votesAboveToken returns the votes that have a higher token than the lease, or are about to get one.
 func (q *Quorum) votesAboveToken() Mask {
 	return q.membersWhere(func(m *member) bool {
-		raising := m.want == wantRaise || (m.busy && m.call.floor > q.maxToken)
-		return m.vote == granted && (m.token > q.maxToken || raising)
+		raising := m.want == wantRaise || (m.busy && m.call.floor > q.targetToken)
+		return m.vote == granted && (m.token > q.targetToken || raising)
 	})
 }
 

@@ -165,8 +165,8 @@ func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
 	}
 	outvoted := q.outvoted()
 	if !outvoted { // give all votes the same token now, to avoid a separate confirmation round
-		q.maxToken = max(q.maxToken, q.rejectedCounter+1)
-		q.confirm(now, q.membersWhere(func(m *member) bool { return m.vote == granted && m.token < q.maxToken }))
+		q.targetToken = max(q.targetToken, q.rejectedCounter+1)
+		q.confirm(now, q.membersWhere(func(m *member) bool { return m.vote == granted && m.token < q.targetToken }))
 	}
 	for i := range q.members {
 		if !stores.Has(i) {
