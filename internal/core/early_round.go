@@ -18,7 +18,7 @@ const (
 // scheduleJoinRound moves the next renewal forward while the lease lacks a joint quorum, because a membership
 // change waits for it, or while a resumed lease needs another round for its spare vote.
 func (l *Lease) scheduleJoinRound(now clock.Instant) {
-	overtaken := l.q.membersWhere(func(m *member) bool { return m.retriable() && m.overtaken })
+	overtaken := l.q.membersWhere(func(m *member) bool { return m.retriable() && m.overtaken() })
 	lacksSpare := l.q.joinsUnraised(now) && overtaken != 0
 	joining := l.q.position == PositionBridge || lacksSpare
 	if joining && l.cfg.RenewEvery > 0 && l.joinRounds < maxJoinRounds {
