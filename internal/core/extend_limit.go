@@ -50,6 +50,15 @@ func (q *Quorum) awaitsLongCall(m *member) bool {
 	return m.responseDue() && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit
 }
 
+// inheritLongCalls passes the calls that outlast an attempt on to the rounds. A round waits for such a
+// call for as long as its vote is awaited, before it repeats other calls.
+func (q *Quorum) inheritLongCalls() {
+	for i := range q.members {
+		m := &q.members[i]
+		m.repeatAt = m.giveUpAt
+	}
+}
+
 // repeatAt returns when to call repeatFailedCalls: each time a long call has taken another CallLimit.
 func (q *Quorum) repeatAt() clock.Instant {
 	at := Never
@@ -58,7 +67,7 @@ func (q *Quorum) repeatAt() clock.Instant {
 	}
 	for i := range q.members {
 		if m := &q.members[i]; q.awaitsLongCall(m) {
-			at = min(at, m.giveUpAt)
+			at = min(at, m.repeatAt)
 		}
 	}
 	return at
@@ -74,7 +83,10 @@ func (q *Quorum) repeatFailedCalls(now clock.Instant) {
 	for i := range q.members {
 		switch m := &q.members[i]; {
 		case q.awaitsLongCall(m):
-			m.giveUpAt = now.Add(q.cfg.CallLimit)
+			m.repeatAt = now.Add(q.cfg.CallLimit)
+			if m.vote == pending { // see inheritLongCalls
+				m.giveUpAt = m.repeatAt
+			}
 		case !m.available() || m.releaseDue || !m.outcome.failed():
 			// Another request comes first, or there is nothing to repeat.
 		case m.vote == granted && m.extendedRound != q.round.n:

@@ -198,7 +198,7 @@ func (q *Quorum) move(now clock.Instant, cfg *Config, m Move) {
 // known which of them have a vote, so the member is assumed to have one if any source does. The
 // next round verifies that before it counts the vote.
 func (q *Quorum) movedMember(sources Mask, regrouped bool) member {
-	moved := member{inFlight: &inFlight{giveUpAt: Never, hedgeAt: Never}}
+	moved := member{inFlight: &inFlight{giveUpAt: Never, repeatAt: Never, hedgeAt: Never}}
 	for i := range q.members {
 		switch m := &q.members[i]; {
 		case !sources.Has(i):
