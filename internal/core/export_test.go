@@ -8,7 +8,6 @@ func (l *Lease) Notices() []Notice { return l.AppendNotices(nil) }
 func (q *Quorum) Stalled() bool {
 	return q.phase == PhaseAcquiring && q.membersWhere(func(m *member) bool {
 		confirming := m.vote == granted && m.responseDue()
-		pausing := m.retryPaused() && !m.slow
-		return m.awaited() || confirming || pausing
+		return m.awaited() || confirming || m.pausing()
 	}) == 0
 }

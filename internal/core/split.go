@@ -36,7 +36,7 @@ func (q *Quorum) quorumRoundTrip() (roundTrip time.Duration) {
 // pastSplitEnd returns the stores whose response to a retry would arrive after the winner's splitEnd.
 func (q *Quorum) pastSplitEnd(now clock.Instant) Mask {
 	end := q.splitEnd().Add(-hedgeMin) // the winner may have started earlier; see concurrentHolder
-	return q.membersWhere(func(m *member) bool { return m.retriable() && max(now, m.hedgeAt).Add(m.took) > end })
+	return q.membersWhere(func(m *member) bool { return m.retriable() && max(now, m.retryAt).Add(m.took) > end })
 }
 
 // firstRoundAt returns when a new lease needs its first round to get the vote of a working store, or Never.
@@ -159,7 +159,7 @@ func (q *Quorum) requestRestOfQuorum(now clock.Instant, expected Mask) bool {
 // sendRetries retries those of the stores that are not pausing. The retries of a stalled attempt are not limited
 // unless a quorum has rejected it. It has the arbiter's vote, so no other client can win in the meantime.
 func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
-	stores &^= q.membersWhere(func(m *member) bool { return m.retryPaused() && !m.slow })
+	stores &^= q.membersWhere((*member).pausing)
 	if stores == 0 {
 		return
 	}
@@ -184,7 +184,7 @@ func (q *Quorum) sendRetries(now clock.Instant, stores Mask, stalled bool) {
 // skipImmediateRetries makes every further retry wait for a pause.
 func (q *Quorum) skipImmediateRetries(now clock.Instant) {
 	for i := range q.members {
-		if m := &q.members[i]; m.retriable() && !m.retryPaused() {
+		if m := &q.members[i]; m.retriable() && !m.needsPause() {
 			m.retries = maxRetries
 			q.pauseRetry(now, m)
 		}
@@ -193,7 +193,8 @@ func (q *Quorum) skipImmediateRetries(now clock.Instant) {
 
 // pauseRetry postpones the next retry of a store that has rejected the immediate ones.
 func (q *Quorum) pauseRetry(now clock.Instant, m *member) {
-	if q.phase == PhaseAcquiring && m.retryPaused() {
-		m.slow, m.hedgeAt = false, now.Add(min(hedgeMin<<(m.retries-maxRetries), q.cfg.CallLimit/4))
+	if q.phase == PhaseAcquiring && m.needsPause() {
+		m.pauseOver = false
+		m.retryAt = now.Add(min(hedgeMin<<(m.retries-maxRetries), q.cfg.CallLimit/4))
 	}
 }
