@@ -90,3 +90,39 @@ func (q *Quorum) limitAfterSlowGrant(m *member) time.Duration {
 	}
 	return q.cfg.CallLimit
 }
+
+// maxDoublings keeps the shift in extendLimit from overflowing.
+const maxDoublings = 10
+
+// extendLimit returns the timeout of a renewal or demotion. It starts at CallLimit and doubles
+// with each failed round, so that stores that have become slow can still renew the lease. Validity
+// is counted from the start of the round (I7), so a longer timeout does not affect safety.
+//
+// A call on a dead connection uses its whole timeout and blocks the next one (I1). The timeout
+// therefore leaves half of the lease's remaining time for further rounds. Beyond four times
+// CallLimit, it also leaves time for a release that has to wait for the call (I2).
+//
+// While every round has timed out, the stores may only be slow, and need the time that a margin would take.
+// After any other failure, the remaining time ends at the margin. The timeout may then fall below
+// CallLimit, though not below the time that store i is expected to need.
+func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
+	limit := q.cfg.CallLimit
+	if !q.retrying() {
+		return q.firstExtendLimit(now)
+	}
+	half := (q.until.Sub(now) - q.roundMargin) / 2
+	if q.roundMargin > 0 && half < limit {
+		return max(half, q.hedgeAfter(i), limit/4)
+	}
+	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), half)
+	return max(limit, min(limit<<q.failedRounds, longest))
+}
+
+// firstExtendLimit shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.
+func (q *Quorum) firstExtendLimit(now clock.Instant) time.Duration {
+	available := q.until.Sub(now) - q.cfg.RenewalReserve
+	if q.cfg.RenewalReserve == 0 || available <= 0 {
+		return q.cfg.CallLimit
+	}
+	return min(q.cfg.CallLimit, available)
+}
