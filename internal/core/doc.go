@@ -124,6 +124,7 @@
 //
 // Start with [Quorum] in quorum.go and the phases in acquire.go. Per-store state is in member.go, and
 // the stages of a lock are in lease.go. Concurrent attempts are resolved in arbiter.go and split.go.
+// The timeouts of calls are chosen in timeouts.go.
 // The files testdata/*.txt are scripted exchanges between a machine and its stores, and the quickest
 // way to see a rule in action.
 //

@@ -13,7 +13,7 @@ import (
 // Notifications may be lost, so the lease also polls each store periodically.
 type queueState struct {
 	places        []queuePlace
-	failedRounds  uint8         // attempts that failed although it was our turn
+	failedTurns   uint8         // attempts that failed although it was our turn
 	nextAttemptAt clock.Instant // earliest start of the next attempt, or -Never
 	ready         Mask          // stores where it is our turn
 	nextUp        Mask          // stores where the next turn is ours
@@ -91,9 +91,9 @@ func (l *Lease) requeue(now clock.Instant) {
 	if l.q.turnsOnly && !l.q.lingers {
 		// The attempt failed although it was our turn. This can happen a few times when older waiters
 		// arrive. If it persists, a store is granting turns but not votes, so back off.
-		w.failedRounds = min(w.failedRounds+1, 10)
-		if w.failedRounds > 4 {
-			w.nextAttemptAt = now.Add(min(retryMin<<(w.failedRounds-5), retryMax))
+		w.failedTurns = min(w.failedTurns+1, 10)
+		if w.failedTurns > 4 {
+			w.nextAttemptAt = now.Add(min(retryMin<<(w.failedTurns-5), retryMax))
 		}
 	}
 	for i := range w.places {

@@ -5,7 +5,9 @@ import "github.com/quorumlock/quorum/clock"
 // This file keeps a long call, whose timeout exceeds CallLimit, from delaying a lease that can continue without it.
 
 // retrying reports whether a round that follows a failed one is undecided.
-func (q *Quorum) retrying() bool { return q.failedRounds > 0 && q.round.active && !q.round.won }
+func (q *Quorum) retrying() bool {
+	return q.timeouts.roundDoublings > 0 && q.round.active && !q.round.won
+}
 
 // awaitsLongCall reports whether m has a call in flight whose timeout exceeds CallLimit.
 func (q *Quorum) awaitsLongCall(m *member) bool {
@@ -62,10 +64,10 @@ func (q *Quorum) repeatFailedCalls(now clock.Instant) {
 // restoreCallLimit stops waiting for calls beyond CallLimit once the lease no longer depends on
 // them. A hung store then delays the next round no longer than it usually would.
 func (q *Quorum) restoreCallLimit(now clock.Instant) {
-	if q.failedRounds == 0 {
+	if !q.timeouts.doubled() {
 		return
 	}
-	q.failedRounds = 0
+	q.timeouts.stopDoubling()
 	for i := range q.members {
 		if m := &q.members[i]; q.awaitsLongCall(m) {
 			m.call.limit = m.call.sent.Add(q.cfg.CallLimit)
@@ -77,10 +79,10 @@ func (q *Quorum) restoreCallLimit(now clock.Instant) {
 // awaitLongCalls keeps the timeout of a long call from failing the release that waits for it (I2).
 // The store may have recovered since the call was sent, so the release gets an attempt of its own.
 func (q *Quorum) awaitLongCalls(now clock.Instant) {
-	if q.failedRounds == 0 {
+	if !q.timeouts.doubled() {
 		return
 	}
-	q.failedRounds = 0
+	q.timeouts.stopDoubling()
 	for i := range q.members {
 		if m := &q.members[i]; m.busy && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit {
 			m.call.limit = m.call.limit.Add(q.cfg.CallLimit)

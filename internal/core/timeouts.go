@@ -6,9 +6,25 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// This file lengthens the timeout of an acquisition that keeps retrying, so that it succeeds on stores
-// that need more than CallLimit. Validity is counted from the start of the attempt (I7), so a longer
-// timeout does not affect safety. The first calls have the usual timeout, and so report an outage.
+// timeouts adapts the timeout of a lease's calls, so that it works on stores that need more than CallLimit.
+// Validity is counted from the start of an attempt or round (I7), so a longer timeout does not affect safety.
+// [Quorum.callLimit] selects the timeout that applies to a call. Only the methods of timeouts modify its fields.
+type timeouts struct {
+	promotionLimit   time.Duration // for the calls of the latest promotion
+	roundMargin      time.Duration // the lease's margin, once a round has failed without a timeout
+	lag              lag           // decides acquireDoublings
+	acquireDoublings uint8         // how often CallLimit is doubled for an acquisition
+	roundDoublings   uint8         // how often it is doubled for a round: once for each consecutive failed round
+}
+
+// doubled reports whether CallLimit is doubled for any call.
+func (t *timeouts) doubled() bool { return t.acquireDoublings > 0 || t.roundDoublings > 0 }
+
+// stopDoubling returns to CallLimit for subsequent calls.
+func (t *timeouts) stopDoubling() {
+	t.acquireDoublings = 0
+	t.roundDoublings = 0
+}
 
 // limitDoublings holds how often CallLimit is doubled after each number of timeouts, and repeats. If the
 // longest timeout does not help, the stores probably hang. A call on a dead connection blocks the next
@@ -23,80 +39,91 @@ type lag struct {
 	timedOut bool   // a call of this step has timed out
 }
 
-// noteLag records how long store i took for a call of an acquisition.
-func (l *Lease) noteLag(now clock.Instant, i int, c call, a Response) {
-	acquiring := l.stage == StageWaiting || l.stage == StageAcquiring
-	if !acquiring || l.once || l.cfg.FailOnOutage {
+// noteLag records how long store i took for a call of an acquisition. current is the timeout of new calls.
+func (t *timeouts) noteLag(cfg *Config, now clock.Instant, i int, c call, outcome Outcome, current time.Duration) {
+	took := now.Sub(c.sent)
+	limit := c.limit.Sub(c.sent)
+	// A store's client may give up shortly before the timeout, or ignore it.
+	timedOut := took > limit || (outcome.failed() && took >= limit/4*3)
+	// A release or the offer of a turn may need fewer round trips than a vote.
+	provesPrompt := c.verb != Release && outcome != Ready
+	switch {
+	case outcome.failed() || took > cfg.CallLimit:
+		t.lag.stores = t.lag.stores.With(i)
+	case provesPrompt:
+		t.lag.stores = t.lag.stores.Without(i)
+	}
+	hadCurrentLimit := c.seq > t.lag.afterSeq && limit >= current // a rollback or the end of an attempt has less
+	if timedOut && hadCurrentLimit {
+		t.lag.timedOut = true
+	}
+}
+
+// promptQuorum reports whether a quorum responds within CallLimit.
+func (t *timeouts) promptQuorum(rule *Rule) bool { return rule.Met(Full(rule.N()) &^ t.lag.stores) }
+
+// restartSteps returns to the start of limitDoublings.
+func (t *timeouts) restartSteps() {
+	t.lag.step = 0
+	t.lag.timedOut = false
+}
+
+// stepIfTimedOut advances in limitDoublings if a call of the current step has timed out. lastSeq identifies
+// the last call that was sent.
+func (t *timeouts) stepIfTimedOut(lastSeq uint32) {
+	if !t.lag.timedOut {
 		return
 	}
-	took, limit := now.Sub(c.sent), c.limit.Sub(c.sent)
-	// A store's client may give up shortly before the timeout, or ignore it.
-	timedOut := took > limit || (a.Outcome.failed() && took >= limit/4*3)
-	// A release or the offer of a turn may need fewer round trips than a vote.
-	provesPrompt := c.verb != Release && a.Outcome != Ready
-	switch {
-	case a.Outcome.failed() || took > l.cfg.CallLimit:
-		l.lag.stores = l.lag.stores.With(i)
-	case provesPrompt:
-		l.lag.stores = l.lag.stores.Without(i)
-	}
-	hadCurrentLimit := c.seq > l.lag.afterSeq && limit >= l.q.acquireLimit() // a rollback or the end of an attempt has less
-	l.lag.timedOut = l.lag.timedOut || (timedOut && hadCurrentLimit)
+	t.lag.step = (t.lag.step + 1) % uint8(len(limitDoublings))
+	t.lag.afterSeq = lastSeq
+	t.lag.timedOut = false
+	t.acquireDoublings = limitDoublings[t.lag.step]
 }
 
-// adjustLimit chooses the timeout of subsequent calls. It must not be called during an attempt.
-func (l *Lease) adjustLimit(now clock.Instant) {
-	promptQuorum := l.cfg.Rule.Met(Full(len(l.q.members)) &^ l.lag.stores)
-	switch {
-	case promptQuorum:
-		l.lag.step = 0
-		l.q.restoreCallLimit(now)
-	case l.lag.timedOut:
-		l.lag.step = (l.lag.step + 1) % uint8(len(limitDoublings))
-		l.lag.afterSeq = l.q.seq
-		l.q.failedRounds = limitDoublings[l.lag.step]
-	}
-	l.lag.timedOut = false
+// acquireLimit returns the timeout of a request for a vote or for a place in a queue. The first calls have the
+// usual timeout, and so report an outage. It does not grow beyond a third of the TTL, because the lease could
+// not be renewed on slower stores.
+func (t *timeouts) acquireLimit(cfg *Config, ttl time.Duration) time.Duration {
+	return max(cfg.CallLimit, min(cfg.CallLimit<<t.acquireDoublings, ttl/3))
 }
 
-// acquireLimit returns the timeout of a request for a vote or for a place in a queue. It does not grow
-// beyond a third of the TTL, because the lease could not be renewed on slower stores.
-func (q *Quorum) acquireLimit() time.Duration {
-	if q.Promoting() {
-		return q.promotion.limit
-	}
-	limit := q.cfg.CallLimit
-	if q.round.n > 0 { // failedRounds concerns renewals
-		return limit
-	}
-	return max(limit, min(limit<<q.failedRounds, q.ttl/3))
-}
-
-// promotionLimit returns the timeout for the calls of a promotion. It allows for twice the response time of the
+// beginPromotion chooses the timeout for the calls of a promotion. It allows for twice the response time of the
 // round that counted the readers, because a conversion that times out costs the reader its vote.
-func (q *Quorum) promotionLimit() time.Duration {
-	return max(q.cfg.CallLimit, min(2*q.quorumRoundTrip(), q.cfg.AttemptTimeout/3))
+func (t *timeouts) beginPromotion(cfg *Config, roundTrip time.Duration) {
+	t.promotionLimit = max(cfg.CallLimit, min(2*roundTrip, cfg.AttemptTimeout/3))
 }
 
-// lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.
-func (q *Quorum) lengthened() bool { return q.acquireLimit() > q.cfg.CallLimit }
+// maxRoundDoublings keeps the shift in retryLimit from overflowing.
+const maxRoundDoublings = 10
 
-// limitAfterSlowGrant returns CallLimit, or twice the duration of the store's last call if that granted
-// the lease's vote only after CallLimit. Otherwise such a lease could not be released.
-func (q *Quorum) limitAfterSlowGrant(m *member) time.Duration {
-	acquired := q.phase == PhaseHeld || q.phase == PhaseReleasing
-	if acquired && m.outcome == Granted && m.took > q.cfg.CallLimit {
-		return 2 * m.took
+// beginRound prepares for a round that follows the given number of consecutive failed ones.
+func (t *timeouts) beginRound(failedRounds uint32) {
+	t.acquireDoublings = 0
+	t.roundDoublings = uint8(min(failedRounds, maxRoundDoublings))
+}
+
+// noteRoundFailed records how long a failed round took, for a lease with the given margin.
+func (t *timeouts) noteRoundFailed(cfg *Config, took, margin time.Duration) {
+	if timedOut := took >= cfg.CallLimit; !timedOut {
+		t.roundMargin = margin
 	}
-	return q.cfg.CallLimit
 }
 
-// maxDoublings keeps the shift in extendLimit from overflowing.
-const maxDoublings = 10
+// noteRoundWon undoes noteRoundFailed.
+func (t *timeouts) noteRoundWon() { t.roundMargin = 0 }
 
-// extendLimit returns the timeout of a renewal or demotion. It starts at CallLimit and doubles
-// with each failed round, so that stores that have become slow can still renew the lease. Validity
-// is counted from the start of the round (I7), so a longer timeout does not affect safety.
+// renewalLimit returns the usual timeout of a renewal or demotion, for a lease that has the given validity left.
+// It shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.
+func renewalLimit(cfg *Config, left time.Duration) time.Duration {
+	available := left - cfg.RenewalReserve
+	if cfg.RenewalReserve == 0 || available <= 0 {
+		return cfg.CallLimit
+	}
+	return min(cfg.CallLimit, available)
+}
+
+// retryLimit replaces renewalLimit after a failed round. It doubles CallLimit with each failed round, so that
+// stores that have become slow can still renew the lease.
 //
 // A call on a dead connection uses its whole timeout and blocks the next one (I1). The timeout
 // therefore leaves half of the lease's remaining time for further rounds. Beyond four times
@@ -104,25 +131,13 @@ const maxDoublings = 10
 //
 // While every round has timed out, the stores may only be slow, and need the time that a margin would take.
 // After any other failure, the remaining time ends at the margin. The timeout may then fall below
-// CallLimit, though not below the time that store i is expected to need.
-func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
-	limit := q.cfg.CallLimit
-	if !q.retrying() {
-		return q.firstExtendLimit(now)
+// CallLimit, though not below the time that the store is expected to need.
+func (t *timeouts) retryLimit(cfg *Config, left, expected time.Duration) time.Duration {
+	limit := cfg.CallLimit
+	half := (left - t.roundMargin) / 2
+	if t.roundMargin > 0 && half < limit {
+		return max(half, expected, limit/4)
 	}
-	half := (q.until.Sub(now) - q.roundMargin) / 2
-	if q.roundMargin > 0 && half < limit {
-		return max(half, q.hedgeAfter(i), limit/4)
-	}
-	longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), half)
-	return max(limit, min(limit<<q.failedRounds, longest))
-}
-
-// firstExtendLimit shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.
-func (q *Quorum) firstExtendLimit(now clock.Instant) time.Duration {
-	available := q.until.Sub(now) - q.cfg.RenewalReserve
-	if q.cfg.RenewalReserve == 0 || available <= 0 {
-		return q.cfg.CallLimit
-	}
-	return min(q.cfg.CallLimit, available)
+	longest := min(max(4*limit, cfg.ReleaseLimit-limit), half)
+	return max(limit, min(limit<<t.roundDoublings, longest))
 }

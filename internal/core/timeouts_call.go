@@ -1,0 +1,75 @@
+package core
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
+
+// This file selects which of the [timeouts] applies to a call.
+
+// callLimit returns the timeout of a call that is about to be sent to store i.
+func (q *Quorum) callLimit(now clock.Instant, i int, verb Verb, kind Kind) time.Duration {
+	m := &q.members[i]
+	renews := verb == Extend || kind == Convert
+	switch {
+	case verb == Release:
+		return min(q.limitAfterSlowGrant(m), max(m.releaseUntil.Sub(now), time.Millisecond))
+	case q.phase == PhaseAcquiring: // the timeout is capped at the attempt's remaining time
+		return max(min(q.acquireLimit(), q.deadline().Sub(now)), 0)
+	case renews && m.want != wantRepeat:
+		return q.extendLimit(now, i)
+	}
+	return q.acquireLimit()
+}
+
+// acquireLimit returns the timeout for the calls of an acquisition or promotion. In a round, it is CallLimit.
+func (q *Quorum) acquireLimit() time.Duration {
+	if q.Promoting() {
+		return q.timeouts.promotionLimit
+	}
+	return q.timeouts.acquireLimit(q.cfg, q.ttl)
+}
+
+// lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.
+func (q *Quorum) lengthened() bool { return q.acquireLimit() > q.cfg.CallLimit }
+
+// extendLimit returns the timeout of a renewal or demotion in store i.
+func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
+	left := q.until.Sub(now)
+	limit := renewalLimit(q.cfg, left)
+	if q.retrying() {
+		limit = q.timeouts.retryLimit(q.cfg, left, q.hedgeAfter(i))
+	}
+	if q.round.n == 1 { // a slow acquisition leaves too little time to fail a few rounds first
+		limit = max(limit, min(q.limitAfterSlowGrant(&q.members[i]), left/2))
+	}
+	return limit
+}
+
+// limitAfterSlowGrant returns CallLimit, or twice the duration of the store's last call if that granted
+// the lease's vote only after CallLimit. Otherwise such a lease could not be released.
+func (q *Quorum) limitAfterSlowGrant(m *member) time.Duration {
+	acquired := q.phase == PhaseHeld || q.phase == PhaseReleasing
+	if acquired && m.outcome == Granted && m.took > q.cfg.CallLimit {
+		return 2 * m.took
+	}
+	return q.cfg.CallLimit
+}
+
+// retriesAfterTimeout reports whether the lease is trying to acquire the lock, and would try again after a timeout.
+func (l *Lease) retriesAfterTimeout() bool {
+	acquiring := l.stage == StageWaiting || l.stage == StageAcquiring
+	return acquiring && !l.once && !l.cfg.FailOnOutage
+}
+
+// adjustLimit chooses the timeout of an acquisition's subsequent calls. It must not be called during an attempt.
+func (l *Lease) adjustLimit(now clock.Instant) {
+	t := &l.q.timeouts
+	if t.promptQuorum(l.cfg.Rule) {
+		t.restartSteps()
+		l.q.restoreCallLimit(now)
+	} else {
+		t.stepIfTimedOut(l.q.seq)
+	}
+}
