@@ -4,29 +4,58 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/model"
 )
 
-// acquired checks C1 and, if the scope requests it, C2.
-func (st *state) acquired(sc *scope, i int) error {
+// This file has the invariants of the search in search_test.go, except those on a single call. C1 (fencing
+// tokens increase) and C2 (mutual exclusion) are defined in docs/design/guarantees.md.
+
+// checkEvent checks an acquisition or renewal that an event of client i has completed. before is the
+// client's Quorum before the event.
+func (st *state) checkEvent(sc *scope, i int, before *core.Quorum) error {
 	c := &st.clients[i]
-	c.token = c.q.Token()
-	least := c.writer
-	if c.q.Mode() == core.Exclusive {
-		least, c.wrote = c.any, c.token
+	becameHeld := before.Phase() == core.PhaseAcquiring && c.q.Phase() == core.PhaseHeld
+	promotionUndone := before.Promoting() && c.q.Failure() != core.FailureNone
+	if becameHeld && !promotionUndone {
+		c.recordToken()
+		if err := st.checkAcquisition(sc, i); err != nil {
+			return err
+		}
+	}
+	_, wonBefore := before.RoundState()
+	_, won := c.q.RoundState()
+	renewed := won && !wonBefore
+	// A counter is kept for ten minutes beyond its lease. Once one is dropped, all earlier leases
+	// have expired, which the frozen clocks of the search do not reflect.
+	dropped := st.left.Drop < sc.left.Drop
+	if renewed && c.stale && !dropped {
+		return fmt.Errorf("client %s renewed in a round that began after a higher token was acquired", letter(i))
+	}
+	return nil
+}
+
+// checkAcquisition checks C1 and, if the scope requests it, C2.
+func (st *state) checkAcquisition(sc *scope, i int) error {
+	c := &st.clients[i]
+	exclusive := c.q.Mode() == core.Exclusive
+	least := c.priorWrite
+	if exclusive {
+		least = c.priorToken
 	}
 	if c.token <= least {
 		return fmt.Errorf("C1: client %s acquired token %d, but token %d was acquired before it started", letter(i), c.token, least)
 	}
 	for j := range sc.modes {
-		o := &st.clients[j]
-		if j == i || o.token == 0 {
+		other := &st.clients[j]
+		if j == i || other.token == 0 {
 			continue
 		}
-		alone := c.q.Mode() == core.Exclusive
-		if o.token == c.token && (alone || o.wrote == c.token) {
+		eitherWrote := exclusive || other.wrote == c.token
+		if other.token == c.token && eitherWrote {
 			return fmt.Errorf("C1: clients %s and %s both acquired token %d", letter(i), letter(j), c.token)
 		}
-		if sc.exclusion && o.holds() && (alone || o.q.Mode() == core.Exclusive) {
+		modesConflict := exclusive || other.q.Mode() == core.Exclusive
+		if sc.exclusion && other.holds() && modesConflict {
 			return fmt.Errorf("C2: clients %s and %s both hold the lock", letter(i), letter(j))
 		}
 	}
@@ -40,32 +69,43 @@ func (c *client) holds() bool { return c.q.Phase() == core.PhaseHeld || c.q.Prom
 func (st *state) recordTokenFloor(sc *scope, i int) {
 	c := &st.clients[i]
 	for j := range sc.modes {
-		c.any, c.writer = max(c.any, st.clients[j].token), max(c.writer, st.clients[j].wrote)
+		c.priorToken = max(c.priorToken, st.clients[j].token)
+		c.priorWrite = max(c.priorWrite, st.clients[j].wrote)
 	}
+}
+
+// recordToken records the token of a completed acquisition.
+func (c *client) recordToken() {
+	c.token = c.q.Token()
+	if c.q.Mode() == core.Exclusive {
+		c.wrote = c.token
+	}
+}
+
+// superseded reports whether client i is a writer, and another client has acquired a higher token.
+func (st *state) superseded(sc *scope, i int) bool {
+	c := &st.clients[i]
+	if c.q.Mode() != core.Exclusive {
+		return false
+	}
+	for j := range sc.modes {
+		if st.clients[j].token > c.token {
+			return true
+		}
+	}
+	return false
 }
 
 // checkCleanup checks clients that are done: one that failed or released must have left
 // nothing in a store, and one that holds the lock must count exactly the votes that are not above its token.
 func (st *state) checkCleanup(sc *scope) error {
 	for i := range sc.modes {
-		c := &st.clients[i]
-		phase := c.q.Phase()
-		released := c.q.ReleaseState().Quiet
-		if !c.started || !released || phase == core.PhaseAcquiring || phase == core.PhaseLost {
-			continue
-		}
-		if active, _ := c.q.RoundState(); active {
-			continue
-		}
-		if phase == core.PhaseHeld && st.left.Unknown < sc.left.Unknown || c.hasMessageInFlight(st, i) {
+		if !st.cleanupDue(sc, i) {
 			continue
 		}
 		for s := range st.nodes {
-			for _, v := range st.nodes[s].name.Votes {
-				// A vote from before a promotion may remain at a store that the promotion
-				// did not reach, until the next round repairs it.
-				older := sc.left.Promote > 0 && v.Owner.Attempt < c.q.Attempt()
-				if int(v.Owner.ID[0]) == i+1 && !(phase == core.PhaseHeld && (older || c.q.Votes().Has(s) == (v.Token <= c.q.Token()))) {
+			for _, v := range st.nodes[s].key.Votes {
+				if clientOf(v.Owner) == i && !st.clients[i].mayKeep(sc, s, v) {
 					return fmt.Errorf("cleanup: client %s has finished, but its vote remains at store %c", letter(i), 'a'+s)
 				}
 			}
@@ -74,17 +114,42 @@ func (st *state) checkCleanup(sc *scope) error {
 	return nil
 }
 
-// hasMessageInFlight reports whether a message of the client is still in flight.
-func (c *client) hasMessageInFlight(st *state, i int) bool {
-	for s := range c.calls {
-		if c.calls[s].req != nil {
-			return true
-		}
+// cleanupDue reports whether client i has finished its work and must know where it has votes.
+func (st *state) cleanupDue(sc *scope, i int) bool {
+	c := &st.clients[i]
+	busy := !c.q.ReleaseState().Quiet || c.inRound() || st.hasMessageInFlight(i)
+	if !c.started || busy {
+		return false
 	}
+	switch c.q.Phase() {
+	case core.PhaseAcquiring, core.PhaseLost:
+		return false
+	case core.PhaseHeld:
+		return st.left.Unknown == sc.left.Unknown // a call without a response may have left a vote
+	}
+	return true
+}
+
+// mayKeep reports whether the client's vote v may remain at store s.
+func (c *client) mayKeep(sc *scope, s int, v model.Vote) bool {
+	if c.q.Phase() != core.PhaseHeld {
+		return false
+	}
+	// A vote from before a promotion may remain at a store that the promotion
+	// did not reach, until the next round repairs it.
+	if sc.left.Promote > 0 && v.Owner.Attempt < c.q.Attempt() {
+		return true
+	}
+	mustCount := v.Token <= c.q.Token()
+	return c.q.Votes().Has(s) == mustCount
+}
+
+// hasMessageInFlight reports whether client i has a call or a delayed request in flight.
+func (st *state) hasMessageInFlight(i int) bool {
 	for _, p := range st.delayed {
 		if p.req != nil && p.from == i {
 			return true
 		}
 	}
-	return false
+	return st.clients[i].hasCallInFlight()
 }

@@ -2,9 +2,12 @@ package core_test
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/quorumlock/quorum/internal/core"
 )
+
+// This file lists the moves that are possible in a state of the search in search_test.go.
 
 // action is a kind of state transition.
 type action uint8
@@ -43,82 +46,80 @@ const (
 	loseCounter // and the votes
 )
 
-type move struct {
-	action action
-	client int // for actDeliverLate, the index of the delayed request
-	node   int
-	loss   loss
-	keep   bool // the request is still in flight
+var lossSuffixes = [...]string{
+	loseVotes:   ", after the store's votes expired",
+	loseCounter: ", after the store's votes and counter were dropped",
 }
 
+// move is one state transition.
+type move struct {
+	action  action
+	client  int
+	node    int // the store, if the action concerns a request
+	delayed int // for actDeliverLate: the index in state.delayed
+	loss    loss
+	keep    bool // the request is still in flight
+}
+
+// describe returns the line of a trace for a move from st.
 func (m move) describe(st *state) string {
-	text := [...]string{"", ", after the store's votes expired", ", after the store's votes and counter were dropped"}[m.loss]
+	call := st.clients[m.client].calls[m.node]
+	var req *core.Request
+	switch m.action {
+	case actDeliverLate:
+		req = st.delayed[m.delayed].req
+	case actExecute, actRespond, actLoseRequest, actLoseResponse, actFailSend:
+		req = call.req
+	default:
+		return letter(m.client) + " " + actionNames[m.action]
+	}
+	text := fmt.Sprintf("%s's %v/%v %d at %c (floor %d): ", letter(m.client), req.Verb, req.Kind, req.Owner.Attempt, 'a'+m.node, req.Floor)
+	text += actionNames[m.action]
+	if m.action == actRespond {
+		text += fmt.Sprintf(" %v %d", call.response.Outcome, call.response.Token)
+	}
+	text += lossSuffixes[m.loss]
 	if m.keep {
 		text += ", and the request remains in flight"
 	}
-	from, req := m.client, (*core.Request)(nil)
-	switch m.action {
-	case actDeliverLate:
-		from, m.node, req = st.delayed[m.client].from, st.delayed[m.client].to, st.delayed[m.client].req
-	case actExecute, actRespond, actLoseRequest, actLoseResponse, actFailSend:
-		req = st.clients[from].calls[m.node].req
-	default:
-		return letter(from) + " " + actionNames[m.action]
-	}
-	what := fmt.Sprintf("%s's %v/%v %d at %c (floor %d)", letter(from), req.Verb, req.Kind, req.Owner.Attempt, 'a'+m.node, req.Floor)
-	if m.action == actRespond {
-		a := st.clients[from].calls[m.node].response
-		text = fmt.Sprintf(" %v %d", a.Outcome, a.Token) + text
-	}
-	return what + ": " + actionNames[m.action] + text
+	return text
 }
 
-// moves calls yield with every possible move, until it returns false.
-func (st *state) moves(sc *scope, yield func(move) bool) bool {
+// moves returns every possible move, except those that are symmetric to another or cannot lead to a violation.
+func (st *state) moves(sc *scope) []move {
 	if st.settled(sc) {
-		return true
+		return nil
 	}
+	var moves []move
 	for i := range sc.modes {
-		c := &st.clients[i]
-		if !c.started {
-			if sc.symmetric(i) && !st.clients[i-1].started {
-				continue // swapping the two clients gives the same state
-			}
-			if !yield(move{action: actBegin, client: i}) {
-				return false
-			}
+		switch {
+		case st.clients[i].started:
+			moves = st.appendClientMoves(moves, sc, i)
+			moves = st.appendCallMoves(moves, sc, i)
+		case sc.symmetric(i) && !st.clients[i-1].started:
+		// Swapping the two clients gives the same state.
+		default:
+			moves = append(moves, move{action: actBegin, client: i})
+		}
+	}
+	for i, p := range st.delayed {
+		if p.req == nil {
 			continue
 		}
-		if !st.clientMoves(sc, i, yield) {
-			return false
-		}
-		fresh := false // a store was skipped because it is symmetric to an earlier one
-		for s := range c.calls {
-			if c.calls[s].req == nil || fresh && st.untouched(s) {
-				continue
-			}
-			fresh = fresh || sc.order == core.AllAtOnce && st.untouched(s)
-			if !st.callMoves(sc, i, s, yield) {
-				return false
-			}
+		for _, lost := range st.losses(sc, p.to) {
+			moves = append(moves, move{action: actDeliverLate, client: p.from, node: p.to, delayed: i, loss: lost})
 		}
 	}
-	for i := range st.delayed {
-		if st.delayed[i].req != nil && !st.losses(sc, st.delayed[i].to, func(b loss) bool {
-			return yield(move{action: actDeliverLate, client: i, loss: b})
-		}) {
-			return false
-		}
-	}
-	return true
+	return moves
 }
 
 // settled reports whether no client can acquire or renew any more, so that no
 // invariant can be violated.
 func (st *state) settled(sc *scope) bool {
 	if sc.renews {
-		active, _ := st.clients[0].q.RoundState()
-		return st.clients[0].q.Phase() != core.PhaseHeld || st.left.Extend == 0 && !active
+		holder := &st.clients[0]
+		roundsOver := st.left.Extend == 0 && !holder.inRound()
+		return holder.q.Phase() != core.PhaseHeld || roundsOver
 	}
 	for i := range sc.modes {
 		if !st.clients[i].started || !st.done(sc, i) {
@@ -128,102 +129,169 @@ func (st *state) settled(sc *scope) bool {
 	return true
 }
 
-// untouched reports whether a store is still in its initial state. If all stores are queried
-// concurrently and have equal counters, untouched stores are symmetric, so only the first is
-// tried.
+// done reports whether no response can make a difference to the client any more.
+func (st *state) done(sc *scope, i int) bool {
+	if sc.release {
+		return false
+	}
+	switch c := &st.clients[i]; c.q.Phase() {
+	case core.PhaseHeld:
+		mayStartRound := st.left.Extend > 0 || st.left.Promote > 0 || st.left.Demote > 0
+		return !mayStartRound && !c.inRound() && sc.lastAttempt(i) == 1
+	case core.PhaseFailed:
+		return !st.mayRetry(sc, i)
+	}
+	return false
+}
+
+// mayRetry reports whether client i may make another attempt.
+func (st *state) mayRetry(sc *scope, i int) bool {
+	c := &st.clients[i]
+	return !c.canceled && c.q.Attempt() < sc.lastAttempt(i)
+}
+
+// appendClientMoves appends the moves that involve only client i.
+func (st *state) appendClientMoves(moves []move, sc *scope, i int) []move {
+	c := &st.clients[i]
+	phase := c.q.Phase()
+	idleHolder := phase == core.PhaseHeld && !c.inRound() && c.now < c.q.Until()
+	for _, option := range []struct {
+		action   action
+		possible bool
+	}{
+		{actBegin, phase == core.PhaseFailed && st.mayRetry(sc, i)},
+		{actExceedTimeout, st.left.Slow > 0 && sc.isFaulty(i) && c.hasTimelyCall() && !st.done(sc, i)},
+		{actExtend, st.left.Extend > 0 && idleHolder && sc.mayExtend(i)},
+		{actPromote, st.left.Promote > 0 && idleHolder && c.q.Mode() == core.Shared},
+		{actDemote, st.left.Demote > 0 && idleHolder && c.q.Mode() == core.Exclusive},
+		{actExpire, st.left.Expire > 0},
+		{actCancel, st.left.Cancel > 0 && sc.isFaulty(i) && phase == core.PhaseAcquiring},
+		{actRelease, st.left.Release > 0 && phase == core.PhaseHeld},
+		{actWait, sc.cleanup && c.waitsToRetryRelease()},
+	} {
+		if option.possible {
+			moves = append(moves, move{action: option.action, client: i})
+		}
+	}
+	return moves
+}
+
+// hasTimelyCall reports whether a call is in flight and has not exceeded its timeout.
+func (c *client) hasTimelyCall() bool {
+	return slices.ContainsFunc(c.calls[:], func(p pendingCall) bool { return p.inFlight() && c.now < p.sent.Add(limit) })
+}
+
+// waitsToRetryRelease reports whether only a timer can continue the client's release or rollback.
+func (c *client) waitsToRetryRelease() bool {
+	releasing := c.q.Phase() == core.PhaseFailed || c.q.Phase() == core.PhaseReleasing
+	next := c.q.Next()
+	timerSet := next != core.Never && next > c.now
+	return releasing && timerSet && !c.hasCallInFlight()
+}
+
+// appendCallMoves appends the moves of the calls that client i has in flight. If all stores are queried
+// concurrently and have equal counters, untouched stores are symmetric, so only the first is tried.
+func (st *state) appendCallMoves(moves []move, sc *scope, i int) []move {
+	triedUntouched := false
+	for s, call := range st.clients[i].calls {
+		if !call.inFlight() {
+			continue
+		}
+		if sc.order == core.AllAtOnce && st.untouched(s) {
+			if triedUntouched {
+				continue
+			}
+			triedUntouched = true
+		}
+		if call.response == nil {
+			moves = st.appendRequestMoves(moves, sc, i, s)
+		} else {
+			moves = st.appendResponseMoves(moves, sc, i, s)
+		}
+	}
+	return moves
+}
+
+// untouched reports whether store s is in its initial state, and has yet to get the first request of every
+// client that has started.
 func (st *state) untouched(s int) bool {
 	if st.nodes[s].touched {
 		return false
 	}
 	for i := range st.clients {
-		if c := &st.clients[i]; c.started && (c.calls[s].req == nil || c.q.Attempt() > 1) {
+		c := &st.clients[i]
+		if !c.started {
+			continue
+		}
+		if !c.calls[s].inFlight() || c.q.Attempt() > 1 {
 			return false
 		}
 	}
 	return true
 }
 
-// clientMoves yields the moves that involve only the client.
-func (st *state) clientMoves(sc *scope, i int, yield func(move) bool) bool {
-	c := &st.clients[i]
-	l := &st.left
-	phase := c.q.Phase()
-	active, _ := c.q.RoundState()
-	faulty := sc.isFaulty(i)
-	idle := phase == core.PhaseHeld && !active && c.now < c.q.Until()
-	inFlight, slow := false, false
-	for s := range c.calls {
-		inFlight = inFlight || c.calls[s].req != nil
-		slow = slow || c.calls[s].req != nil && c.calls[s].sent.Add(limit) > c.now
-	}
-	may := func(ok bool, d action) bool { return !ok || yield(move{action: d, client: i}) }
-	next := c.q.Next()
-	return may(phase == core.PhaseFailed && !c.canceled && c.q.Attempt() < sc.last(i), actBegin) &&
-		may(l.Slow > 0 && faulty && slow && !st.done(sc, i), actExceedTimeout) &&
-		may(l.Extend > 0 && (faulty && !sc.renews || sc.renews && i == 0) && idle, actExtend) &&
-		may(l.Promote > 0 && idle && c.q.Mode() == core.Shared, actPromote) &&
-		may(l.Demote > 0 && idle && c.q.Mode() == core.Exclusive, actDemote) &&
-		may(l.Expire > 0, actExpire) &&
-		may(l.Cancel > 0 && faulty && phase == core.PhaseAcquiring, actCancel) &&
-		may(l.Release > 0 && phase == core.PhaseHeld, actRelease) &&
-		may(sc.cleanup && !inFlight && next != core.Never && next > c.now && (phase == core.PhaseFailed || phase == core.PhaseReleasing), actWait)
-}
-
-// done reports whether no response can make a difference to the client any more.
-func (st *state) done(sc *scope, i int) bool {
-	c := &st.clients[i]
-	if sc.release {
-		return false
-	}
-	switch c.q.Phase() {
-	case core.PhaseHeld:
-		active, _ := c.q.RoundState()
-		return st.left.Extend == 0 && st.left.Promote == 0 && st.left.Demote == 0 && !active && sc.last(i) == 1
-	case core.PhaseFailed:
-		return c.canceled || c.q.Attempt() >= sc.last(i)
-	}
-	return false
-}
-
-// callMoves yields the moves of a call in flight.
-func (st *state) callMoves(sc *scope, i, s int, yield func(move) bool) bool {
-	f := &st.clients[i].calls[s]
-	l := &st.left
-	m := move{client: i, node: s}
-	with := func(d action, keep bool) move { m.action, m.keep = d, keep; return m }
-	done, faulty := st.done(sc, i), sc.isFaulty(i)
-	if f.response != nil {
-		return done || yield(with(actRespond, false)) && (l.Unknown == 0 || !faulty || yield(with(actLoseResponse, false)))
-	}
-	if !st.losses(sc, s, func(b loss) bool {
-		m.loss = b
-		return yield(with(actExecute, false)) && (l.Duplicate == 0 || !faulty || st.full() || yield(with(actExecute, true)))
-	}) {
-		return false
-	}
-	m.loss = loseNothing
-	if done || !faulty {
-		return true
-	}
-	return (l.Unknown == 0 || yield(with(actLoseRequest, false)) && (l.Late == 0 || st.full() || yield(with(actLoseRequest, true)))) &&
-		(l.Undelivered == 0 || yield(with(actFailSend, false)))
-}
-
-// losses calls yield with everything that a store may lose now.
-func (st *state) losses(sc *scope, s int, yield func(loss) bool) bool {
-	if !yield(loseNothing) {
-		return false
-	}
-	name := st.nodes[s].name
-	expired := sc.earlyExpiry || st.left.Expire < sc.left.Expire
-	if !sc.earlyExpiry {
-		for _, v := range name.Votes {
-			c := &st.clients[v.Owner.ID[0]-1]
-			expired = expired && c.now >= c.until[s]
+// appendRequestMoves appends the moves of a request of client i that store s has not executed.
+func (st *state) appendRequestMoves(moves []move, sc *scope, i, s int) []move {
+	mayDuplicate := st.left.Duplicate > 0 && sc.isFaulty(i) && st.canDelay()
+	for _, lost := range st.losses(sc, s) {
+		moves = append(moves, move{action: actExecute, client: i, node: s, loss: lost})
+		if mayDuplicate {
+			moves = append(moves, move{action: actExecute, client: i, node: s, loss: lost, keep: true})
 		}
 	}
-	if expired && len(name.Votes) > 0 && !yield(loseVotes) {
-		return false
+	if st.done(sc, i) || !sc.isFaulty(i) {
+		return moves
 	}
-	return !(expired || len(name.Votes) == 0) || st.left.Drop == 0 || !name.Known || yield(loseCounter)
+	if st.left.Unknown > 0 {
+		moves = append(moves, move{action: actLoseRequest, client: i, node: s})
+		if st.left.Late > 0 && st.canDelay() {
+			moves = append(moves, move{action: actLoseRequest, client: i, node: s, keep: true})
+		}
+	}
+	if st.left.Undelivered > 0 {
+		moves = append(moves, move{action: actFailSend, client: i, node: s})
+	}
+	return moves
+}
+
+// appendResponseMoves appends the moves of a response that is on its way from store s to client i.
+func (st *state) appendResponseMoves(moves []move, sc *scope, i, s int) []move {
+	if st.done(sc, i) {
+		return moves
+	}
+	moves = append(moves, move{action: actRespond, client: i, node: s})
+	if st.left.Unknown > 0 && sc.isFaulty(i) {
+		moves = append(moves, move{action: actLoseResponse, client: i, node: s})
+	}
+	return moves
+}
+
+// losses returns everything that store s may lose now.
+func (st *state) losses(sc *scope, s int) []loss {
+	losses := []loss{loseNothing}
+	stored := st.nodes[s].key
+	if len(stored.Votes) > 0 {
+		if !st.votesMayExpire(sc, s) {
+			return losses
+		}
+		losses = append(losses, loseVotes)
+	}
+	if st.left.Drop > 0 && stored.Known {
+		losses = append(losses, loseCounter)
+	}
+	return losses
+}
+
+// votesMayExpire reports whether all votes of store s may have expired.
+func (st *state) votesMayExpire(sc *scope, s int) bool {
+	if sc.earlyExpiry {
+		return true
+	}
+	for _, v := range st.nodes[s].key.Votes {
+		if c := &st.clients[clientOf(v.Owner)]; c.now < c.until[s] {
+			return false
+		}
+	}
+	someTTLEnded := st.left.Expire < sc.left.Expire
+	return someTTLEnded
 }

@@ -8,70 +8,85 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
-// play returns the state after a move, and any invariant violation.
+// This file applies the moves of the search in search_test.go. States share their stores and Quorums, so
+// those are copied before they are modified. Every error is the violation of an invariant.
+
+// play returns the state after a move, and leaves st unchanged.
 func (st *state) play(sc *scope, m move) (*state, error) {
 	next := *st
-	st = &next
-	if m.action == actDeliverLate {
-		p := st.takeDelayed(m.client)
-		st.lose(p.to, m.loss)
-		_, err := st.deliver(sc, p)
-		return st, err
-	}
+	err := next.apply(sc, m)
+	return &next, err
+}
+
+// apply makes a move, and charges it to the budget.
+func (st *state) apply(sc *scope, m move) error {
 	c := &st.clients[m.client]
-	f := &c.calls[m.node]
 	switch m.action {
 	case actBegin:
-		return st, st.begin(sc, m.client)
+		return st.begin(sc, m.client)
 	case actExecute:
+		return st.execute(sc, m)
+	case actDeliverLate:
 		st.lose(m.node, m.loss)
-		p := envelope{from: m.client, to: m.node, sent: f.sent, req: f.req}
-		a, err := st.deliver(sc, p)
-		f.response = &a
-		c.rehash()
-		if m.keep {
-			st.left.Duplicate--
-			st.delay(p)
-		}
-		return st, err
+		p := st.takeDelayed(m.delayed)
+		_, err := st.deliver(sc, p)
+		return err
 	case actRespond:
-		return st, st.end(sc, m.client, m.node, *f.response)
+		return st.end(sc, m.client, m.node, *c.calls[m.node].response)
 	case actLoseRequest, actLoseResponse:
 		st.left.Unknown--
 		if m.keep {
 			st.left.Late--
-			st.delay(envelope{from: m.client, to: m.node, sent: f.sent, req: f.req})
+			st.delay(st.envelopeOf(m))
 		}
-		return st, st.end(sc, m.client, m.node, core.Response{Outcome: core.Unknown})
+		return st.end(sc, m.client, m.node, core.Response{Outcome: core.Unknown})
 	case actFailSend:
 		st.left.Undelivered--
-		return st, st.end(sc, m.client, m.node, core.Response{Outcome: core.Undelivered})
+		return st.end(sc, m.client, m.node, core.Response{Outcome: core.Undelivered})
 	case actExtend:
 		st.left.Extend--
 		c.now = c.now.Add(tick)
-		c.stale = false
-		for j := range sc.modes {
-			c.stale = c.stale || st.clients[j].token > c.token && c.q.Mode() == core.Exclusive
-		}
-		return st, st.drive(sc, m.client, func(q *core.Quorum, now clock.Instant) { q.Extend(now, leaseTTL) })
+		c.stale = st.superseded(sc, m.client)
+		return st.drive(sc, m.client, func(q *core.Quorum, now clock.Instant) { q.Extend(now, leaseTTL) })
 	case actCancel:
 		st.left.Cancel--
 		c.canceled = true
-		return st, st.drive(sc, m.client, (*core.Quorum).Abandon)
+		return st.drive(sc, m.client, (*core.Quorum).Abandon)
 	case actPromote:
 		st.left.Promote--
 		c.now = c.now.Add(tick)
 		st.recordTokenFloor(sc, m.client)
-		return st, st.drive(sc, m.client, (*core.Quorum).Promote)
+		return st.drive(sc, m.client, (*core.Quorum).Promote)
 	case actDemote:
 		st.left.Demote--
 		c.now = c.now.Add(tick)
-		return st, st.drive(sc, m.client, func(q *core.Quorum, now clock.Instant) { q.Demote(now, leaseTTL) })
+		return st.drive(sc, m.client, func(q *core.Quorum, now clock.Instant) { q.Demote(now, leaseTTL) })
 	case actRelease:
 		st.left.Release--
-		return st, st.drive(sc, m.client, (*core.Quorum).Release)
+		return st.drive(sc, m.client, (*core.Quorum).Release)
 	}
-	return st, st.advanceClock(sc, m)
+	return st.advanceClock(sc, m)
+}
+
+// envelopeOf returns the request of the call that a move concerns.
+func (st *state) envelopeOf(m move) envelope {
+	call := st.clients[m.client].calls[m.node]
+	return envelope{from: m.client, to: m.node, sent: call.sent, req: call.req}
+}
+
+// execute delivers the request of a call, and leaves its response in flight.
+func (st *state) execute(sc *scope, m move) error {
+	st.lose(m.node, m.loss)
+	p := st.envelopeOf(m)
+	response, err := st.deliver(sc, p)
+	c := &st.clients[m.client]
+	c.calls[m.node].response = &response
+	c.rehash()
+	if m.keep {
+		st.left.Duplicate--
+		st.delay(p)
+	}
+	return err
 }
 
 // advanceClock advances a client's clock.
@@ -95,6 +110,7 @@ func (st *state) advanceClock(sc *scope, m move) error {
 	})
 }
 
+// begin starts an attempt of client i.
 func (st *state) begin(sc *scope, i int) error {
 	c := &st.clients[i]
 	if !c.started {
@@ -106,50 +122,55 @@ func (st *state) begin(sc *scope, i int) error {
 
 // end completes a client's call with the response a.
 func (st *state) end(sc *scope, i, s int, a core.Response) error {
-	f := st.clients[i].calls[s]
+	seq := st.clients[i].calls[s].seq
 	st.clients[i].calls[s] = pendingCall{}
-	return st.drive(sc, i, func(q *core.Quorum, now clock.Instant) { q.OnResponse(now, s, f.seq, a) })
+	return st.drive(sc, i, func(q *core.Quorum, now clock.Instant) { q.OnResponse(now, s, seq, a) })
 }
 
-// lose removes the data that b specifies from a store.
-func (st *state) lose(s int, b loss) {
-	if b == loseNothing {
+// lose removes the data that lost specifies from a store.
+func (st *state) lose(s int, lost loss) {
+	if lost == loseNothing {
 		return
 	}
 	n := &st.nodes[s]
-	name := n.name.Clone()
-	name.Votes = nil
-	if b == loseCounter {
+	stored := n.key.Clone()
+	stored.Votes = nil
+	if lost == loseCounter {
 		st.left.Drop--
 		rec := *n.rec
-		rec.Step = max(rec.Step, name.Counter>>core.StepBits+1)
+		rec.Step = max(rec.Step, stored.Counter>>core.StepBits+1)
 		n.rec = &rec
-		name.Known, name.Writer, name.Counter, name.Keep = false, false, 0, 0
+		stored.Known = false
+		stored.Writer = false
+		stored.Counter = 0
+		stored.Keep = 0
 	}
-	n.name = &name
+	n.key = &stored
 }
 
 // deliver executes a request at a store.
 func (st *state) deliver(sc *scope, p envelope) (core.Response, error) {
 	n := &st.nodes[p.to]
-	name := n.name.Clone()
+	stored := n.key.Clone()
 	r := *p.req
 	if sc.mutate != nil {
-		sc.mutate(&name, &r)
+		sc.mutate(&stored, &r)
 	}
-	counter := name.Counter
+	counter := stored.Counter
 	rec := *n.rec
-	a := model.Apply(&rec, &name, r, 0)
+	a := model.Apply(&rec, &stored, r, 0)
 	if rec != *n.rec {
 		n.rec = &rec
 	}
-	if p.req.Kind == core.Repair && a.Outcome == core.Granted && name.Counter > max(counter, rec.Step<<core.StepBits, p.req.Floor) {
-		return a, fmt.Errorf("repair with token %d advanced the counter to %d", p.req.Floor, name.Counter)
+	repaired := p.req.Kind == core.Repair && a.Outcome == core.Granted
+	if repaired && stored.Counter > max(counter, rec.Step<<core.StepBits, p.req.Floor) {
+		return a, fmt.Errorf("repair with token %d advanced the counter to %d", p.req.Floor, stored.Counter)
 	}
-	if sc.raised != nil && p.req.Kind == core.Repair && a.Outcome == core.Granted && p.req.Floor > st.clients[p.from].token {
+	if sc.raised != nil && repaired && p.req.Floor > st.clients[p.from].token {
 		*sc.raised++
 	}
-	n.name, n.touched = &name, true
+	n.key = &stored
+	n.touched = true
 	n.rehash()
 	if a.Outcome == core.Granted && r.Verb != core.Release {
 		c := &st.clients[p.from]
@@ -162,16 +183,15 @@ func (st *state) deliver(sc *scope, p envelope) (core.Response, error) {
 // drive runs one event of a client's machine and checks what it decided.
 func (st *state) drive(sc *scope, i int, event func(q *core.Quorum, now clock.Instant)) error {
 	c := &st.clients[i]
-	q := c.q.Clone()
+	before := c.q
+	q := before.Clone()
 	c.q = q
-	was, promoting := q.Phase(), q.Promoting()
-	_, wonBefore := q.RoundState()
 	event(q, c.now)
 	if q.Stalled() {
 		return errStalled
 	}
 	for _, call := range q.Calls() {
-		if c.calls[call.Store].req != nil {
+		if c.calls[call.Store].inFlight() {
 			return fmt.Errorf("I1: client %s has two concurrent calls to one store", letter(i))
 		}
 		if call.Req.Verb == core.Release && !sc.release {
@@ -179,18 +199,7 @@ func (st *state) drive(sc *scope, i int, event func(q *core.Quorum, now clock.In
 		}
 		c.calls[call.Store] = pendingCall{seq: call.Seq, sent: c.now, req: &call.Req}
 	}
-	defer c.rehash()
-	undone := promoting && q.Failure() != core.FailureNone
-	if was == core.PhaseAcquiring && q.Phase() == core.PhaseHeld && !undone {
-		if err := st.acquired(sc, i); err != nil {
-			return err
-		}
-	}
-	// A counter is kept for ten minutes beyond its lease. Once one is dropped, all earlier leases
-	// have expired, which the frozen clocks of the search do not reflect.
-	dropped := st.left.Drop < sc.left.Drop
-	if _, won := q.RoundState(); won && !wonBefore && c.stale && !dropped {
-		return fmt.Errorf("client %s renewed in a round that began after a higher token was acquired", letter(i))
-	}
-	return nil
+	err := st.checkEvent(sc, i, before)
+	c.rehash()
+	return err
 }

@@ -3,6 +3,7 @@ package core_test
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
@@ -10,38 +11,47 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
-// The state of the exhaustive search consists of clients that run the production Quorum, three
+// state is a state of the exhaustive search. It consists of clients that run the production Quorum, three
 // model stores, and the messages between them. A state is a small value that shares unchanged
 // parts with its predecessors, and each part caches the hash of its encoding.
-
 type state struct {
 	nodes   [nodes]node
 	clients [maxClients]client
-	delayed [2]envelope // filled from the left; an empty slot has no req
+	delayed [2]envelope // requests that may arrive at any time; filled from the left, and an empty slot has no req
 	left    budget
 }
 
+// node is a model store.
 type node struct {
 	rec     *model.Record
-	name    *model.KeyState
-	touched bool
+	key     *model.KeyState
+	touched bool // it has executed a request
 	hash    uint64
 }
 
+// client is a Quorum, its calls in flight, and the history that the invariants need.
 type client struct {
-	q        *core.Quorum
-	now      clock.Instant // its own time; clients share no clock
-	calls    [nodes]pendingCall
-	until    [nodes]clock.Instant // the time until which each store must keep the vote
-	started  bool
-	canceled bool  // the caller canceled the acquisition
-	token    int64 // token of its last completed acquisition
-	wrote    int64 // token of its last exclusive acquisition
-	writer   int64 // highest token of a writer's acquisition that was complete when its own began
-	any      int64 // the same for acquisitions in either mode
-	stale    bool  // a higher token was held when the round in progress began
-	hash     uint64
+	q          *core.Quorum
+	now        clock.Instant // its own time; clients share no clock
+	calls      [nodes]pendingCall
+	until      [nodes]clock.Instant // the time until which each store must keep the vote
+	started    bool
+	canceled   bool  // the caller canceled the acquisition
+	token      int64 // token of its last completed acquisition
+	wrote      int64 // token of its last exclusive acquisition
+	priorWrite int64 // highest token of a writer's acquisition that was complete when its own began
+	priorToken int64 // the same for acquisitions in either mode
+	stale      bool  // a higher token was held when the round in progress began
+	hash       uint64
 }
+
+// inRound reports whether the client is extending or demoting its votes.
+func (c *client) inRound() bool {
+	active, _ := c.q.RoundState()
+	return active
+}
+
+func (c *client) hasCallInFlight() bool { return slices.ContainsFunc(c.calls[:], pendingCall.inFlight) }
 
 // pendingCall is a client's call to a store.
 type pendingCall struct {
@@ -51,7 +61,9 @@ type pendingCall struct {
 	response *core.Response // nil until the request was delivered
 }
 
-// envelope is a request that is still in flight after its sender stopped waiting.
+func (p pendingCall) inFlight() bool { return p.req != nil }
+
+// envelope is a request on its way from a client to a store.
 type envelope struct {
 	from, to int
 	sent     clock.Instant
@@ -59,17 +71,24 @@ type envelope struct {
 	hash     uint64
 }
 
+// start returns the initial state.
 func (sc *scope) start() *state {
 	st := &state{left: sc.left}
 	for i := range st.nodes {
 		n := &st.nodes[i]
 		rec := model.NewRecord("m", "r", 0)
-		rec.Serves[0], rec.Serving = 1, 1
-		n.rec, n.name = &rec, &model.KeyState{}
+		rec.Serves[0] = 1
+		rec.Serving = 1
+		n.rec = &rec
+		n.key = &model.KeyState{}
 		if c := sc.counters[i]; c > 0 {
-			*n.name = model.KeyState{Known: true, Writer: true, Counter: c, Keep: model.Time(core.CounterRest / time.Microsecond)}
+			*n.key = model.KeyState{Known: true, Writer: true, Counter: c, Keep: model.Time(core.CounterRest / time.Microsecond)}
 		}
 		n.rehash()
+	}
+	var doubles core.Mask
+	if sc.left.Duplicate > 0 {
+		doubles = core.Full(nodes)
 	}
 	for i, mode := range sc.modes {
 		st.clients[i].q = core.NewQuorum(core.Config{
@@ -79,7 +98,7 @@ func (sc *scope) start() *state {
 				TTL: leaseTTL, MaxTTL: leaseTTL, Owner: core.Owner{ID: core.ID{byte(i + 1)}},
 			},
 			AttemptTimeout: leaseTTL, CallLimit: limit, ReleaseLimit: 5 * limit, Bugs: sc.bugs,
-			Doubles: map[bool]core.Mask{true: core.Full(nodes)}[sc.left.Duplicate > 0],
+			Doubles: doubles,
 		})
 		st.clients[i].rehash()
 	}
@@ -89,22 +108,24 @@ func (sc *scope) start() *state {
 		if sc.counterDropped {
 			rec := *st.nodes[0].rec
 			rec.Step = 1
-			st.nodes[0].rec, st.nodes[0].name = &rec, &model.KeyState{}
+			st.nodes[0].rec = &rec
+			st.nodes[0].key = &model.KeyState{}
 		}
 		st.nodes[0].rehash()
 	}
 	return st
 }
 
+// clientOf returns the index of the client to which start has given an owner.
+func clientOf(owner core.Owner) int { return int(owner.ID[0]) - 1 }
+
 // acquireAlone lets client A acquire the lock at every store before anything else happens.
 func (st *state) acquireAlone(sc *scope) *state {
 	st, _ = st.play(sc, move{action: actBegin})
-	for s := 0; s < nodes; s++ {
-		if st.clients[0].calls[s].req != nil {
-			st, _ = st.play(sc, move{action: actExecute, node: s, keep: sc.replay && s == 1})
-			st, _ = st.play(sc, move{action: actRespond, node: s})
-			s = -1 // its next call may be to an earlier store
-		}
+	for st.clients[0].hasCallInFlight() {
+		s := slices.IndexFunc(st.clients[0].calls[:], pendingCall.inFlight)
+		st, _ = st.play(sc, move{action: actExecute, node: s, keep: sc.replay && s == 1})
+		st, _ = st.play(sc, move{action: actRespond, node: s})
 	}
 	return st
 }
@@ -128,7 +149,8 @@ func (st *state) takeDelayed(i int) envelope {
 	return p
 }
 
-func (st *state) full() bool { return st.delayed[len(st.delayed)-1].req != nil }
+// canDelay reports whether there is room for another delayed request.
+func (st *state) canDelay() bool { return st.delayed[len(st.delayed)-1].req == nil }
 
 var seed = maphash.MakeSeed()
 
@@ -152,30 +174,30 @@ func (st *state) hash() uint64 {
 
 func (n *node) rehash() {
 	b, _ := n.rec.AppendBinary(make([]byte, 0, 256))
-	b, _ = n.name.AppendBinary(b)
+	b, _ = n.key.AppendBinary(b)
 	n.hash = maphash.Bytes(seed, b)
 }
 
 func (c *client) rehash() {
 	b := c.q.Append(make([]byte, 0, 512), c.now)
 	for i := range c.calls {
-		f := &c.calls[i]
-		if f.req == nil {
+		call := &c.calls[i]
+		if !call.inFlight() {
 			b = append(b, 0)
 			continue
 		}
-		b = appendRequest(append(b, 1), f.req)
-		if a := f.response; a != nil {
+		b = appendRequest(append(b, 1), call.req)
+		if a := call.response; a != nil {
 			b = binary.AppendVarint(append(b, 1+byte(a.Outcome), bit(a.Clean)), a.Token)
 		} else {
-			b = binary.AppendVarint(append(b, 0), int64(c.now.Sub(f.sent)))
+			b = binary.AppendVarint(append(b, 0), int64(c.now.Sub(call.sent)))
 		}
 	}
 	for _, t := range c.until {
 		b = binary.AppendVarint(b, int64(max(t.Sub(c.now), 0)))
 	}
 	b = append(b, bit(c.started), bit(c.canceled), bit(c.stale))
-	for _, n := range []int64{c.token, c.wrote, c.writer, c.any} {
+	for _, n := range []int64{c.token, c.wrote, c.priorWrite, c.priorToken} {
 		b = binary.AppendVarint(b, n)
 	}
 	c.hash = maphash.Bytes(seed, b)
