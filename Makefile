@@ -70,7 +70,7 @@ sim-protocol: ## run the protocol simulator verbosely; SEED and QUORUM_SIM_SEEDS
 	go test -timeout 10m -v ./internal/sim/...
 
 exhaustive: ## run the searches of the protocol at full size, which make test stops early
-	QUORUM_SOAK=1 go test -vet=off -count=1 -timeout 2h -v ./internal/core
+	QUORUM_SOAK=1 go test -vet=off -count=1 -timeout 2h -v ./internal/core/...
 
 torture: ## inject the faults of SEED into real servers for TIME (30m) at TTL (3s); STORES=redis|mixed|etcd|consul|databases selects a setup; TTL=3s,6s repeats an inconclusive run
 	@scripts/servers git $(or $(filter etcd consul,$(STORES)),cc redis $(if $(filter databases,$(STORES)),mysql mongodb,$(if $(filter redis,$(STORES)),,postgres etcd consul)))

@@ -13,7 +13,8 @@
 //   - [Recovery] recovers a store that may have lost data.
 //   - [SetChange] changes the set of stores while locks are held.
 //   - [Follower] tracks such a change for a client, whose leases then move between the sets.
-//   - [Register] reads or writes a lock value.
+//
+// Package internal/core/register has the state machine that reads or writes a lock value.
 //
 // # Acquisition
 //

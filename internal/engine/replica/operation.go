@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/core/register"
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
@@ -19,9 +20,9 @@ var (
 	ErrIncomplete = errors.New("its values have not been restored yet")
 )
 
-// Operation is one read or write of a value: a run of a [core.Register] on a set of servers.
+// Operation is one read or write of a value: a run of a [register.Register] on a set of servers.
 type Operation struct {
-	Register   *core.Register
+	Register   *register.Register
 	Servers    []Server
 	Request    core.Request  // the Key, MaxTTL, Set and Limit of every request
 	Limit      time.Duration // of the whole operation
@@ -59,15 +60,15 @@ func (u *Operation) Run(ctx context.Context) error {
 	// incomplete and can restore it.
 	running, stop := context.WithTimeout(calls, limit*3/4)
 	defer stop()
-	replies := make(chan fanout.Reply[core.ValueResponse], len(u.Servers))
-	for u.Register.Stage() == core.RegisterActive {
+	replies := make(chan fanout.Reply[register.ValueResponse], len(u.Servers))
+	for u.Register.Stage() == register.RegisterActive {
 		for _, c := range u.Register.Calls() {
 			u.Results[c.Store].pending, u.Results[c.Store].sent = true, now()
 			done := u.Worker.Track()
 			group.Go(func() { // ends with the response, the timeout or Close
 				ctx, cancel := context.WithTimeout(calls, limit)
 				defer cancel()
-				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (core.ValueResponse, error) {
+				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (register.ValueResponse, error) {
 					a, err := swapValue(ctx, s, u.Request, c.Old, c.Put)
 					if err == nil && !a.Complete && u.awaitRaise(running, calls, s) {
 						return swapValue(ctx, s, u.Request, c.Old, c.Put)
@@ -95,7 +96,7 @@ func (u *Operation) Run(ctx context.Context) error {
 			return ErrNoQuorum
 		}
 	}
-	if u.Register.Stage() == core.RegisterOvertaken {
+	if u.Register.Stage() == register.RegisterOvertaken {
 		return ErrOvertaken
 	}
 	return nil
@@ -131,7 +132,7 @@ func (u *Operation) failOverdue(now clock.Instant) {
 	}
 }
 
-func (u *Operation) onReply(r fanout.Reply[core.ValueResponse]) {
+func (u *Operation) onReply(r fanout.Reply[register.ValueResponse]) {
 	u.Results[r.Store] = Result{Outcome: u.Servers[r.Store].Outcome(r.Err), Err: r.Err, Took: r.Took}
 	if r.Err != nil {
 		u.Register.Fail(r.Store)

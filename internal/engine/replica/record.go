@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/core/register"
 )
 
 // RecordKey is the reserved key under which each store keeps its own recovery record. The record is
@@ -49,7 +49,7 @@ func (p progress) in(e Epoch) progress {
 }
 
 // decodeRecord treats an unreadable record as missing, which restarts the copy.
-func decodeRecord(v core.Value) (r record) {
+func decodeRecord(v register.Value) (r record) {
 	if json.Unmarshal([]byte(v.Text), &r) != nil {
 		return record{}
 	}
@@ -68,7 +68,7 @@ func updateRecord(ctx context.Context, store Store, edit func(*record) error) (r
 		if text, err = json.Marshal(r); err != nil {
 			break
 		}
-		put := core.Value{Text: string(text), Until: time.Now().Add(recordRetention).Unix()}
+		put := register.Value{Text: string(text), Until: time.Now().Add(recordRetention).Unix()}
 		if a, err = store.Swap(ctx, RecordKey, a.Value, put); err == nil && a.Value == put {
 			return r, nil
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/core/register"
 )
 
 // When a membership change takes a set out of use, it writes a retirement record: a lock value under a
@@ -29,9 +30,9 @@ func isUserKey(key string) bool { return !IsReserved(key) }
 // Retire records in a store that sets are retired.
 func Retire(ctx context.Context, s Store, sets []core.Fingerprint) error {
 	until := time.Now().Add(retiredRetention).Unix()
-	record := core.Value{Version: core.Version{Token: until, Seq: 1}, Text: "retired", Until: until}
+	record := register.Value{Version: register.Version{Token: until, Seq: 1}, Text: "retired", Until: until}
 	for _, set := range sets {
-		for have := (core.Value{}); record.Compare(have.Version) > 0; {
+		for have := (register.Value{}); record.Compare(have.Version) > 0; {
 			a, err := s.Swap(ctx, retiredKey(set), have, record)
 			if err != nil {
 				return err
@@ -45,5 +46,5 @@ func Retire(ctx context.Context, s Store, sets []core.Fingerprint) error {
 // IsRetired reports whether a store records that a set is retired.
 func IsRetired(ctx context.Context, s Store, set core.Fingerprint) (bool, error) {
 	a, err := read(ctx, s, retiredKey(set))
-	return a.Value != core.Value{}, err
+	return a.Value != register.Value{}, err
 }

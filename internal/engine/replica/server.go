@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/core/register"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
@@ -45,13 +46,13 @@ func (s *serverStore) Epoch(ctx context.Context) (Epoch, error) {
 	return Epoch{Base: a.Step.Base, Quarantined: a.Step.Quarantine != "", Elapsed: a.Step.Over, Server: a.Server}, err
 }
 
-func (s *serverStore) Swap(ctx context.Context, key string, old, put core.Value) (core.ValueResponse, error) {
+func (s *serverStore) Swap(ctx context.Context, key string, old, put register.Value) (register.ValueResponse, error) {
 	r := s.request
 	r.Key = key
 	if key != RecordKey {
 		r.Limit = s.bulkLimit
 	}
-	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (core.ValueResponse, error) { return swapValue(ctx, s, r, old, put) })
+	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (register.ValueResponse, error) { return swapValue(ctx, s, r, old, put) })
 	if s.Unsupported(err) {
 		err = errors.Join(ErrUnsupported, err)
 	}
@@ -88,25 +89,25 @@ func call[T any](ctx context.Context, limit time.Duration, s Server, f func(cont
 }
 
 // swapValue performs a compare-and-swap on one server, or a read if old equals put.
-func swapValue(ctx context.Context, s Server, r core.Request, old, put core.Value) (core.ValueResponse, error) {
+func swapValue(ctx context.Context, s Server, r core.Request, old, put register.Value) (register.ValueResponse, error) {
 	r.Keep = max(time.Until(time.Unix(put.Until, 0)), time.Second)
 	text, complete, err := s.SwapValue(ctx, r, encodeValue(old), encodeValue(put))
 	if err != nil {
-		return core.ValueResponse{}, err
+		return register.ValueResponse{}, err
 	}
 	v, err := decodeValue(text)
-	return core.ValueResponse{Value: v, Complete: complete}, err
+	return register.ValueResponse{Value: v, Complete: complete}, err
 }
 
 // encodeValue returns the stored format of a value: "TOKEN SEQ NONCE UNTIL TEXT".
-func encodeValue(v core.Value) string {
-	if v == (core.Value{}) {
+func encodeValue(v register.Value) string {
+	if v == (register.Value{}) {
 		return ""
 	}
 	return fmt.Sprintf("%d %d %d %d %s", v.Token, v.Seq, v.Nonce, v.Until, v.Text)
 }
 
-func decodeValue(text string) (v core.Value, err error) {
+func decodeValue(text string) (v register.Value, err error) {
 	if text == "" {
 		return v, nil
 	}
@@ -120,7 +121,7 @@ func decodeValue(text string) (v core.Value, err error) {
 			return v, fmt.Errorf("the stored value is corrupt: %w", err)
 		}
 	}
-	v.Version = core.Version{Token: numbers[0], Seq: uint32(numbers[1]), Nonce: uint32(numbers[2])}
+	v.Version = register.Version{Token: numbers[0], Seq: uint32(numbers[1]), Nonce: uint32(numbers[2])}
 	v.Until, v.Text = numbers[3], parts[4]
 	return v, nil
 }

@@ -13,6 +13,7 @@ func TestAffectedSelectsWhatAChangeCanBreak(t *testing.T) {
 	testserver.Integration(t) // it lists the packages of all modules
 	for _, c := range []struct{ file, selected, omitted string }{
 		{"internal/core/doc.go", ". ./internal/core ./internal/engine/driver ./internal/test/api ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
+		{"internal/core/register/register.go", ". ./internal/core/register ./internal/engine/replica ./internal/test/api ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
 		{"stores/mysqlstore/doc.go", "./stores/mysqlstore ./cmd/quorum mysql", ". ./internal/test/api redis"},
 		{"stores/redisstore/lua/queue.lua", "./stores/redisstore ./stores/redisstore/minitest redis", "mysql"},
 		{"stores/pgstore/go.mod", "./stores/pgstore ./cmd/quorum postgres", "./stores/redisstore"},

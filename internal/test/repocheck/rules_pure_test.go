@@ -9,7 +9,7 @@ import (
 )
 
 // pure lists the packages that must be deterministic for a given seed.
-var pure = []string{"internal/core", "internal/model", "internal/sim", "quorumsim"}
+var pure = []string{"internal/core", "internal/core/register", "internal/model", "internal/sim", "quorumsim"}
 
 // watchdog is exempt because it only terminates hung programs and cannot affect a run.
 const watchdog = "quorumsim/watchdog.go"

@@ -1,4 +1,4 @@
-package core
+package register
 
 import (
 	"fmt"
@@ -10,6 +10,9 @@ import (
 
 	"github.com/quorumlock/quorum/internal/soak"
 )
+
+//suite:unit alone
+//suite:race skip (single-threaded)
 
 // This search tries every order of events for a value on three stores, with up to three successive
 // holders, each of which may still write after the next has started. Stores lose data, responses

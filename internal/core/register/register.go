@@ -1,4 +1,6 @@
-package core
+// Package register implements the protocol for lock values. Like those of package core, its state machine has
+// no side effects. Package internal/engine/replica sends its calls.
+package register
 
 import "cmp"
 
