@@ -23,15 +23,15 @@ type Value struct {
 	Until int64 // Unix time, in seconds, after which the stores may drop the value
 }
 
-// ValueCall is a compare-and-swap that replaces Old with Put and returns the resulting value. If
+// Call is a compare-and-swap that replaces Old with Put and returns the resulting value. If
 // Old equals Put, it is a read.
-type ValueCall struct {
+type Call struct {
 	Store    int
 	Old, Put Value
 }
 
-// ValueResponse is a store's value after a [ValueCall].
-type ValueResponse struct {
+// Response is a store's value after a [Call].
+type Response struct {
 	Value
 	Complete bool // the store has every value that it ever acknowledged
 }
@@ -54,37 +54,37 @@ type Register struct {
 	token  int64
 	nonce  uint32
 	edit   func(found Value) Value
-	cells  []registerCell
+	cells  []cell
 	newest Value // newest value found so far
 	target Value // what a quorum must have; zero while stores are only read
 	seq    uint32
-	stage  RegisterStage
+	stage  Stage
 
 	readUntilSettled bool // see ReadUntilSettled
 }
 
-type registerCell struct {
-	ValueResponse
+type cell struct {
+	Response
 	known, busy, failed bool
 }
 
-// RegisterStage is the state of a Register.
-type RegisterStage uint8
+// Stage is the state of a Register.
+type Stage uint8
 
 // The stages.
 const (
-	RegisterActive    RegisterStage = iota
-	RegisterDone                    // see Value
-	RegisterOvertaken               // a later holder has used the value
+	Active    Stage = iota
+	Done            // see Value
+	Overtaken       // a later holder has used the value
 )
 
-// NewRegister returns an operation on n stores. quorum reports whether the stores for which has
+// New returns an operation on n stores. quorum reports whether the stores for which has
 // returns true form a quorum. token is the fencing token of an exclusive lease, and nonce is
 // random. edit maps the value found to the value to write, which may be the same.
 //
 // If token is 0, the operation is a read without a lease and does not call edit.
-func NewRegister(n int, quorum func(has func(store int) bool) bool, token int64, nonce uint32, edit func(Value) Value) *Register {
-	return &Register{quorum: quorum, token: token, nonce: nonce, edit: edit, cells: make([]registerCell, n)}
+func New(n int, quorum func(has func(store int) bool) bool, token int64, nonce uint32, edit func(Value) Value) *Register {
+	return &Register{quorum: quorum, token: token, nonce: nonce, edit: edit, cells: make([]cell, n)}
 }
 
 // StartAfter makes the operation write versions above seq, which is the highest [Register.Seq] of the
@@ -96,7 +96,7 @@ func (r *Register) StartAfter(seq uint32) { r.seq = seq }
 func (r *Register) Seq() uint32 { return r.seq }
 
 // Stage returns the state of the operation.
-func (r *Register) Stage() RegisterStage { return r.stage }
+func (r *Register) Stage() Stage { return r.stage }
 
 // Value returns the value that was written or, without a lease, the newest that was found.
 func (r *Register) Value() Value { return r.newest }
@@ -118,13 +118,13 @@ func (r *Register) Waiting() bool {
 }
 
 // OnResponse handles the response of a store.
-func (r *Register) OnResponse(store int, a ValueResponse) {
-	r.cells[store] = registerCell{ValueResponse: a, known: true}
-	if r.stage != RegisterActive {
+func (r *Register) OnResponse(store int, a Response) {
+	r.cells[store] = cell{Response: a, known: true}
+	if r.stage != Active {
 		return
 	}
 	if r.token > 0 && a.Token > r.token {
-		r.stage = RegisterOvertaken
+		r.stage = Overtaken
 		return
 	}
 	if a.Compare(r.newest.Version) > 0 && !r.wrote(a.Version) {
@@ -141,7 +141,7 @@ func (r *Register) OnResponse(store int, a ValueResponse) {
 		r.chooseTarget()
 	}
 	if r.writing() && r.quorum(func(i int) bool { return r.counts(i) && r.cells[i].Version == r.target.Version }) {
-		r.stage, r.newest = RegisterDone, r.target
+		r.stage, r.newest = Done, r.target
 	}
 }
 
@@ -157,7 +157,7 @@ func (r *Register) wrote(v Version) bool {
 
 // Fail handles a call that ended without a response. The store may have executed it.
 func (r *Register) Fail(store int) {
-	r.cells[store] = registerCell{failed: true}
+	r.cells[store] = cell{failed: true}
 	if r.token == 0 {
 		r.checkRead()
 	}
@@ -170,11 +170,11 @@ func (r *Register) ReadUntilSettled() { r.readUntilSettled = true }
 
 // checkRead ends a read without a lease if enough stores have responded.
 func (r *Register) checkRead() {
-	if r.stage != RegisterActive || !r.quorum(r.counts) {
+	if r.stage != Active || !r.quorum(r.counts) {
 		return
 	}
 	if !r.readUntilSettled || r.Settled() || !r.Waiting() {
-		r.stage = RegisterDone
+		r.stage = Done
 	}
 }
 
@@ -192,8 +192,8 @@ func (r *Register) chooseTarget() {
 }
 
 // Calls returns the calls to send now: one for each idle store that must be read or written.
-func (r *Register) Calls() (calls []ValueCall) {
-	if r.stage != RegisterActive {
+func (r *Register) Calls() (calls []Call) {
+	if r.stage != Active {
 		return nil
 	}
 	for i := range r.cells {
@@ -203,7 +203,7 @@ func (r *Register) Calls() (calls []ValueCall) {
 		if c.busy || c.failed || !needsCall {
 			continue
 		}
-		call := ValueCall{Store: i}
+		call := Call{Store: i}
 		if writes {
 			call.Old, call.Put = c.Value, r.target
 		}

@@ -89,11 +89,11 @@ func (st *registerState) clone() *registerState {
 
 // flatHolder is the part of a holder's state that affects future behavior.
 type flatHolder struct {
-	cells            [registerStores]registerCell
+	cells            [registerStores]cell
 	requests         [registerStores]registerRequest
 	newest, target   Value
 	atLeast, read    string
-	stage            RegisterStage
+	stage            Stage
 	nonce            uint32
 	writes           uint8
 	writing, expired bool
@@ -101,8 +101,8 @@ type flatHolder struct {
 
 func (h *registerHolder) flat() flatHolder {
 	f := flatHolder{requests: h.requests, newest: h.newest, atLeast: h.atLeast, read: h.read, stage: h.stage + 1, writes: h.writes, writing: h.writing, expired: h.expired}
-	if h.stage == RegisterActive {
-		f.cells, f.target, f.nonce = [registerStores]registerCell(h.cells), h.target, h.nonce
+	if h.stage == Active {
+		f.cells, f.target, f.nonce = [registerStores]cell(h.cells), h.target, h.nonce
 	}
 	return f
 }
@@ -151,14 +151,14 @@ func (s *registerStore) swap(q registerRequest, mutant string) {
 
 // begin starts an operation.
 func (h *registerHolder) begin(token int64, edit func(Value) Value) {
-	h.Register = NewRegister(registerStores, majority, token, uint32(h.writes), edit)
+	h.Register = New(registerStores, majority, token, uint32(h.writes), edit)
 	h.send()
 }
 
 // send records a holder's requests. After its operation has ended, responses to reads are irrelevant.
 func (h *registerHolder) send() {
 	for i, q := range h.requests {
-		if h.stage != RegisterActive && !q.put {
+		if h.stage != Active && !q.put {
 			h.requests[i] = registerRequest{}
 		}
 	}
@@ -168,9 +168,9 @@ func (h *registerHolder) send() {
 }
 
 // checkResult checks the postconditions of a holder's operation.
-func (st *registerState) checkResult(k int, before RegisterStage) {
+func (st *registerState) checkResult(k int, before Stage) {
 	h := &st.holders[k]
-	if h.stage != RegisterDone || before == RegisterDone {
+	if h.stage != Done || before == Done {
 		return
 	}
 	text := h.Value().Text
@@ -246,7 +246,7 @@ func (st *registerState) holderMoves(k int, add func(string, func(*registerState
 			s.swap(q, n.mutant)
 			before := h.stage
 			complete := s.complete || n.mutant == "incomplete stores count"
-			h.OnResponse(i, ValueResponse{s.value, complete})
+			h.OnResponse(i, Response{s.value, complete})
 			h.send()
 			n.checkResult(k, before)
 		})
@@ -265,7 +265,7 @@ func (st *registerState) holderMoves(k int, add func(string, func(*registerState
 			})
 		}
 	}
-	if h.stage == RegisterDone && h.writes > 0 && !h.expired {
+	if h.stage == Done && h.writes > 0 && !h.expired {
 		add(fmt.Sprintf("holder %d begins to write", k+1), func(n *registerState) {
 			h := &n.holders[k]
 			h.writes, h.writing = h.writes-1, true
@@ -286,8 +286,8 @@ func (st *registerState) storeMoves(i int, add func(string, func(*registerState)
 			n.stores[i].phase = 2
 			for k := range n.holders {
 				h := &n.holders[k]
-				if h.stage == RegisterActive && h.counts(i) && n.mutant != "operations without a deadline" {
-					h.stage, h.expired, h.requests = RegisterDone, true, [registerStores]registerRequest{} // its deadline has passed by now
+				if h.stage == Active && h.counts(i) && n.mutant != "operations without a deadline" {
+					h.stage, h.expired, h.requests = Done, true, [registerStores]registerRequest{} // its deadline has passed by now
 				}
 			}
 		})
@@ -426,9 +426,9 @@ func TestWriteIgnoresItsOwnEarlierVersions(t *testing.T) {
 	const token = 7
 	var stores [registerStores]Value
 	stores[2] = Value{Version: Version{Token: token, Seq: 1, Nonce: 1}, Text: "reached only this store"}
-	r := NewRegister(registerStores, majority, token, 2, func(Value) Value { return Value{Text: "new"} })
+	r := New(registerStores, majority, token, 2, func(Value) Value { return Value{Text: "new"} })
 	queue := r.Calls()
-	for calls := 0; r.Stage() == RegisterActive; calls++ {
+	for calls := 0; r.Stage() == Active; calls++ {
 		if calls > 3*registerStores {
 			t.Fatalf("the write is at version %+v after %d calls", r.target.Version, calls)
 		}
@@ -436,7 +436,7 @@ func TestWriteIgnoresItsOwnEarlierVersions(t *testing.T) {
 		if stores[c.Store] == c.Old {
 			stores[c.Store] = c.Put
 		}
-		r.OnResponse(c.Store, ValueResponse{Value: stores[c.Store], Complete: true})
+		r.OnResponse(c.Store, Response{Value: stores[c.Store], Complete: true})
 		queue = append(queue[1:], r.Calls()...)
 	}
 	if got := r.Value(); got.Text != "new" || !majority(func(i int) bool { return stores[i] == got }) {

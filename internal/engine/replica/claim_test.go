@@ -19,7 +19,7 @@ type remoteStore struct {
 	copied  *atomic.Int64 // values that the client has read in order to copy them
 }
 
-func (s remoteStore) Swap(ctx context.Context, key string, old, put register.Value) (register.ValueResponse, error) {
+func (s remoteStore) Swap(ctx context.Context, key string, old, put register.Value) (register.Response, error) {
 	time.Sleep(s.latency)
 	if key != RecordKey && s.copied != nil && old == put {
 		s.copied.Add(1)

@@ -60,15 +60,15 @@ func (u *Operation) Run(ctx context.Context) error {
 	// incomplete and can restore it.
 	running, stop := context.WithTimeout(calls, limit*3/4)
 	defer stop()
-	replies := make(chan fanout.Reply[register.ValueResponse], len(u.Servers))
-	for u.Register.Stage() == register.RegisterActive {
+	replies := make(chan fanout.Reply[register.Response], len(u.Servers))
+	for u.Register.Stage() == register.Active {
 		for _, c := range u.Register.Calls() {
 			u.Results[c.Store].pending, u.Results[c.Store].sent = true, now()
 			done := u.Worker.Track()
 			group.Go(func() { // ends with the response, the timeout or Close
 				ctx, cancel := context.WithTimeout(calls, limit)
 				defer cancel()
-				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (register.ValueResponse, error) {
+				reply := fanout.Try(ctx, u.Servers[c.Store], func(ctx context.Context, s Server) (register.Response, error) {
 					a, err := swapValue(ctx, s, u.Request, c.Old, c.Put)
 					if err == nil && !a.Complete && u.awaitRaise(running, calls, s) {
 						return swapValue(ctx, s, u.Request, c.Old, c.Put)
@@ -96,7 +96,7 @@ func (u *Operation) Run(ctx context.Context) error {
 			return ErrNoQuorum
 		}
 	}
-	if u.Register.Stage() == register.RegisterOvertaken {
+	if u.Register.Stage() == register.Overtaken {
 		return ErrOvertaken
 	}
 	return nil
@@ -132,7 +132,7 @@ func (u *Operation) failOverdue(now clock.Instant) {
 	}
 }
 
-func (u *Operation) onReply(r fanout.Reply[register.ValueResponse]) {
+func (u *Operation) onReply(r fanout.Reply[register.Response]) {
 	u.Results[r.Store] = Result{Outcome: u.Servers[r.Store].Outcome(r.Err), Err: r.Err, Took: r.Took}
 	if r.Err != nil {
 		u.Register.Fail(r.Store)

@@ -46,13 +46,13 @@ func (s *serverStore) Epoch(ctx context.Context) (Epoch, error) {
 	return Epoch{Base: a.Step.Base, Quarantined: a.Step.Quarantine != "", Elapsed: a.Step.Over, Server: a.Server}, err
 }
 
-func (s *serverStore) Swap(ctx context.Context, key string, old, put register.Value) (register.ValueResponse, error) {
+func (s *serverStore) Swap(ctx context.Context, key string, old, put register.Value) (register.Response, error) {
 	r := s.request
 	r.Key = key
 	if key != RecordKey {
 		r.Limit = s.bulkLimit
 	}
-	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (register.ValueResponse, error) { return swapValue(ctx, s, r, old, put) })
+	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (register.Response, error) { return swapValue(ctx, s, r, old, put) })
 	if s.Unsupported(err) {
 		err = errors.Join(ErrUnsupported, err)
 	}
@@ -89,14 +89,14 @@ func call[T any](ctx context.Context, limit time.Duration, s Server, f func(cont
 }
 
 // swapValue performs a compare-and-swap on one server, or a read if old equals put.
-func swapValue(ctx context.Context, s Server, r core.Request, old, put register.Value) (register.ValueResponse, error) {
+func swapValue(ctx context.Context, s Server, r core.Request, old, put register.Value) (register.Response, error) {
 	r.Keep = max(time.Until(time.Unix(put.Until, 0)), time.Second)
 	text, complete, err := s.SwapValue(ctx, r, encodeValue(old), encodeValue(put))
 	if err != nil {
-		return register.ValueResponse{}, err
+		return register.Response{}, err
 	}
 	v, err := decodeValue(text)
-	return register.ValueResponse{Value: v, Complete: complete}, err
+	return register.Response{Value: v, Complete: complete}, err
 }
 
 // encodeValue returns the stored format of a value: "TOKEN SEQ NONCE UNTIL TEXT".
