@@ -11,7 +11,7 @@ import (
 // adoptMargin applies the configured margin to the validity that a round has just confirmed. Move does
 // not, because the validity may still be that of a shorter TTL.
 func (l *Lease) adoptMargin() {
-	l.margin = l.configuredMargin()
+	l.q.margin = l.configuredMargin()
 }
 
 // configuredMargin leaves the holder at least half of the TTL.
@@ -27,7 +27,7 @@ func (l *Lease) currentMargin() time.Duration {
 	if l.provisional {
 		return 0
 	}
-	return l.margin
+	return l.q.margin
 }
 
 // ExpiresAt returns when the lease is lost unless it is renewed.

@@ -11,7 +11,7 @@ func (l *Lease) ExpectProvisional() { l.provisional = true }
 
 // CheckMargin ends a provisional lease that EndProvisional would end at once.
 func (l *Lease) CheckMargin(now clock.Instant) {
-	if l.stage == StageHeld && l.q.Until().Sub(now) <= l.margin {
+	if l.stage == StageHeld && l.q.Until().Sub(now) <= l.q.margin {
 		l.provisional = false
 	}
 	l.expire(now)

@@ -9,12 +9,11 @@ import (
 // timeouts adapts the timeout of a lease's calls, so that it works on stores that need more than CallLimit.
 // Validity is counted from the start of an attempt or round (I7), so a longer timeout does not affect safety.
 // [Quorum.callLimit] selects the timeout that applies to a call. Only the methods of timeouts modify its fields.
+// To keep a held lease small, an acquisition holds its own [lag], and a promotion the result of promotionLimit.
 type timeouts struct {
-	promotionLimit   time.Duration // for the calls of the latest promotion
-	roundMargin      time.Duration // the lease's margin, once a round has failed without a timeout
-	lag              lag           // decides acquireDoublings
-	acquireDoublings uint8         // how often CallLimit is doubled for an acquisition
-	roundDoublings   uint8         // how often it is doubled for a round: once for each consecutive failed round
+	acquireDoublings uint8 // how often CallLimit is doubled for an acquisition
+	roundDoublings   uint8 // how often it is doubled for a round: once for each consecutive failed round
+	endAtMargin      bool  // a round has failed without a timeout, so retries must fit before the lease's margin
 }
 
 // doubled reports whether CallLimit is doubled for any call.
@@ -39,8 +38,8 @@ type lag struct {
 	timedOut bool   // a call of this step has timed out
 }
 
-// noteLag records how long store i took for a call of an acquisition. current is the timeout of new calls.
-func (t *timeouts) noteLag(cfg *Config, now clock.Instant, i int, c call, outcome Outcome, current time.Duration) {
+// note records how long store i took for a call of an acquisition. current is the timeout of new calls.
+func (g *lag) note(cfg *Config, now clock.Instant, i int, c call, outcome Outcome, current time.Duration) {
 	took := now.Sub(c.sent)
 	limit := c.limit.Sub(c.sent)
 	// A store's client may give up shortly before the timeout, or ignore it.
@@ -49,35 +48,35 @@ func (t *timeouts) noteLag(cfg *Config, now clock.Instant, i int, c call, outcom
 	provesPrompt := c.verb != Release && outcome != Ready
 	switch {
 	case outcome.failed() || took > cfg.CallLimit:
-		t.lag.stores = t.lag.stores.With(i)
+		g.stores = g.stores.With(i)
 	case provesPrompt:
-		t.lag.stores = t.lag.stores.Without(i)
+		g.stores = g.stores.Without(i)
 	}
-	hadCurrentLimit := c.seq > t.lag.afterSeq && limit >= current // a rollback or the end of an attempt has less
+	hadCurrentLimit := c.seq > g.afterSeq && limit >= current // a rollback or the end of an attempt has less
 	if timedOut && hadCurrentLimit {
-		t.lag.timedOut = true
+		g.timedOut = true
 	}
 }
 
 // promptQuorum reports whether a quorum responds within CallLimit.
-func (t *timeouts) promptQuorum(rule *Rule) bool { return rule.Met(Full(rule.N()) &^ t.lag.stores) }
+func (g *lag) promptQuorum(rule *Rule) bool { return rule.Met(Full(rule.N()) &^ g.stores) }
 
 // restartSteps returns to the start of limitDoublings.
-func (t *timeouts) restartSteps() {
-	t.lag.step = 0
-	t.lag.timedOut = false
+func (g *lag) restartSteps() {
+	g.step = 0
+	g.timedOut = false
 }
 
 // stepIfTimedOut advances in limitDoublings if a call of the current step has timed out. lastSeq identifies
 // the last call that was sent.
-func (t *timeouts) stepIfTimedOut(lastSeq uint32) {
-	if !t.lag.timedOut {
+func (t *timeouts) stepIfTimedOut(g *lag, lastSeq uint32) {
+	if !g.timedOut {
 		return
 	}
-	t.lag.step = (t.lag.step + 1) % uint8(len(limitDoublings))
-	t.lag.afterSeq = lastSeq
-	t.lag.timedOut = false
-	t.acquireDoublings = limitDoublings[t.lag.step]
+	g.step = (g.step + 1) % uint8(len(limitDoublings))
+	g.afterSeq = lastSeq
+	g.timedOut = false
+	t.acquireDoublings = limitDoublings[g.step]
 }
 
 // acquireLimit returns the timeout of a request for a vote or for a place in a queue. The first calls have the
@@ -87,10 +86,10 @@ func (t *timeouts) acquireLimit(cfg *Config, ttl time.Duration) time.Duration {
 	return max(cfg.CallLimit, min(cfg.CallLimit<<t.acquireDoublings, ttl/3))
 }
 
-// beginPromotion chooses the timeout for the calls of a promotion. It allows for twice the response time of the
+// promotionLimit returns the timeout for the calls of a promotion. It allows for twice the response time of the
 // round that counted the readers, because a conversion that times out costs the reader its vote.
-func (t *timeouts) beginPromotion(cfg *Config, roundTrip time.Duration) {
-	t.promotionLimit = max(cfg.CallLimit, min(2*roundTrip, cfg.AttemptTimeout/3))
+func promotionLimit(cfg *Config, roundTrip time.Duration) time.Duration {
+	return max(cfg.CallLimit, min(2*roundTrip, cfg.AttemptTimeout/3))
 }
 
 // maxRoundDoublings keeps the shift in retryLimit from overflowing.
@@ -105,12 +104,12 @@ func (t *timeouts) beginRound(failedRounds uint32) {
 // noteRoundFailed records how long a failed round took, for a lease with the given margin.
 func (t *timeouts) noteRoundFailed(cfg *Config, took, margin time.Duration) {
 	if timedOut := took >= cfg.CallLimit; !timedOut {
-		t.roundMargin = margin
+		t.endAtMargin = margin > 0
 	}
 }
 
 // noteRoundWon undoes noteRoundFailed.
-func (t *timeouts) noteRoundWon() { t.roundMargin = 0 }
+func (t *timeouts) noteRoundWon() { t.endAtMargin = false }
 
 // renewalLimit returns the usual timeout of a renewal or demotion, for a lease that has the given validity left.
 // It shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.
@@ -132,10 +131,13 @@ func renewalLimit(cfg *Config, left time.Duration) time.Duration {
 // While every round has timed out, the stores may only be slow, and need the time that a margin would take.
 // After any other failure, the remaining time ends at the margin. The timeout may then fall below
 // CallLimit, though not below the time that the store is expected to need.
-func (t *timeouts) retryLimit(cfg *Config, left, expected time.Duration) time.Duration {
+func (t *timeouts) retryLimit(cfg *Config, left, margin, expected time.Duration) time.Duration {
 	limit := cfg.CallLimit
-	half := (left - t.roundMargin) / 2
-	if t.roundMargin > 0 && half < limit {
+	if t.endAtMargin {
+		left -= margin
+	}
+	half := left / 2
+	if t.endAtMargin && half < limit {
 		return max(half, expected, limit/4)
 	}
 	longest := min(max(4*limit, cfg.ReleaseLimit-limit), half)

@@ -26,7 +26,7 @@ func (q *Quorum) callLimit(now clock.Instant, i int, verb Verb, kind Kind) time.
 // acquireLimit returns the timeout for the calls of an acquisition or promotion. In a round, it is CallLimit.
 func (q *Quorum) acquireLimit() time.Duration {
 	if q.Promoting() {
-		return q.timeouts.promotionLimit
+		return q.promotion.limit
 	}
 	return q.timeouts.acquireLimit(q.cfg, q.ttl)
 }
@@ -39,7 +39,7 @@ func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
 	left := q.until.Sub(now)
 	limit := renewalLimit(q.cfg, left)
 	if q.retrying() {
-		limit = q.timeouts.retryLimit(q.cfg, left, q.hedgeAfter(i))
+		limit = q.timeouts.retryLimit(q.cfg, left, q.margin, q.hedgeAfter(i))
 	}
 	if q.round.n == 1 { // a slow acquisition leaves too little time to fail a few rounds first
 		limit = max(limit, min(q.limitAfterSlowGrant(&q.members[i]), left/2))
@@ -65,11 +65,10 @@ func (l *Lease) retriesAfterTimeout() bool {
 
 // adjustLimit chooses the timeout of an acquisition's subsequent calls. It must not be called during an attempt.
 func (l *Lease) adjustLimit(now clock.Instant) {
-	t := &l.q.timeouts
-	if t.promptQuorum(l.cfg.Rule) {
-		t.restartSteps()
+	if l.lag.promptQuorum(l.cfg.Rule) {
+		l.lag.restartSteps()
 		l.q.restoreCallLimit(now)
 	} else {
-		t.stepIfTimedOut(l.q.seq)
+		l.q.timeouts.stepIfTimedOut(&l.lag, l.q.seq)
 	}
 }
