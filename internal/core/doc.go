@@ -13,7 +13,8 @@
 //   - [Recovery] recovers a store that may have lost data.
 //   - [SetChange] changes the set of stores while locks are held.
 //   - [Follower] tracks such a change for a client, whose leases then move between the sets.
-//   - [Register] reads or writes a lock value.
+//
+// Package internal/core/register has the state machine that reads or writes a lock value.
 //
 // # Acquisition
 //
@@ -124,6 +125,7 @@
 //
 // Start with [Quorum] in quorum.go and the phases in acquire.go. Per-store state is in member.go, and
 // the stages of a lock are in lease.go. Concurrent attempts are resolved in arbiter.go and split.go.
+// The timeouts of calls are chosen in timeouts.go.
 // The files testdata/*.txt are scripted exchanges between a machine and its stores, and the quickest
 // way to see a rule in action.
 //
