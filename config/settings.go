@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // Settings holds the effective settings of one resource.
@@ -39,9 +40,17 @@ type Settings struct {
 // newSettings returns the defaults, which are those of package quorum.
 func newSettings() *Settings {
 	return &Settings{
-		strategy: quorum.Consensus(), ttl: 15 * time.Second, maxTTL: time.Minute, order: quorum.QuorumAtOnce,
-		minBackoff: 10 * time.Millisecond, maxBackoff: time.Second, releaseLimit: 5 * time.Second, inFlight: 256,
-		driftRate: 0.01, driftFixed: defaultDriftFixed(), from: map[string]string{},
+		strategy:     quorum.Consensus(),
+		ttl:          core.DefaultTTL,
+		maxTTL:       core.DefaultMaxTTL,
+		order:        quorum.Order(core.DefaultOrder),
+		minBackoff:   core.DefaultBackoffMin,
+		maxBackoff:   core.DefaultBackoffMax,
+		releaseLimit: core.DefaultReleaseLimit,
+		inFlight:     core.DefaultInFlight,
+		driftRate:    core.DefaultDriftRate,
+		driftFixed:   core.DefaultDriftFixed(runtime.GOOS),
+		from:         map[string]string{},
 	}
 }
 
@@ -215,12 +224,4 @@ func (s *Settings) needsRestart(next *Settings) string {
 		}
 	}
 	return ""
-}
-
-// defaultDriftFixed returns the default that [quorum.Drift] documents.
-func defaultDriftFixed() time.Duration {
-	if runtime.GOOS == "windows" {
-		return 18 * time.Millisecond
-	}
-	return 2 * time.Millisecond
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/opener/calllimit"
 )
 
@@ -214,7 +215,7 @@ func (s *session) formSet(ctx context.Context, dsns []string) bool {
 // changeCommand returns the command line that moves locks from some of the stores to all.
 func (s *storeSet) changeCommand(mismatched []string) string {
 	line := "quorum change"
-	if s.maxTTL != storeset.DefaultMaxTTL {
+	if s.maxTTL != core.DefaultMaxTTL {
 		line += " --max-ttl " + s.maxTTL.String()
 	}
 	if storeset.HasPassword(s.DSNs...) {

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 func newDoctor() *cobra.Command {
@@ -162,7 +163,7 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 			findings = append(findings, hintFinding(store.Name, text))
 		}
 	}
-	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, defaultCallLimit))...)
+	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, core.MaxDefaultCallLimit))...)
 	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
 	return findings, last, nil
 }
@@ -191,7 +192,7 @@ func (s *session) handoverHint(ctx context.Context, status quorum.StoreStatus, s
 	if !ok || status.Err != nil || status.ProbeErr != nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.callLimit, defaultCallLimit))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.callLimit, core.MaxDefaultCallLimit))
 	defer cancel()
 	return hinter.HandoverHint(ctx)
 }
@@ -367,11 +368,6 @@ func clockRate(samples []sample) (rate, uncertainty float64, ok bool) {
 	return float64(to.server.Sub(from.server)-local) / float64(local), float64((from.took+to.took)/2+to.uncertainty) / float64(local), true
 }
 
-const (
-	defaultCallLimit = time.Second      // the default quorum.CallLimit
-	defaultTTL       = 15 * time.Second // the default of a Locker and of quorum run
-)
-
 // ttlFindings recommends a minimum TTL. By default a call times out after TTL/(N+1) with N stores,
 // and a lease is renewed every TTL/3. A TTL is considered sufficient if the timeout is twice the
 // slowest observed response, including connection setup.
@@ -393,8 +389,8 @@ func ttlFindings(members []quorum.Store, samples [][]sample, callLimit time.Dura
 	}
 	const step = 100 * time.Millisecond
 	ttl := max(minTTL, (2*slowest*time.Duration(len(members)+1) + step - 1).Truncate(step))
-	if ttl > defaultTTL {
-		return []finding{{severity: warning, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v, which exceeds the default of %v; increase --ttl", ttl, defaultTTL)}}
+	if ttl > core.DefaultTTL {
+		return []finding{{severity: warning, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v, which exceeds the default of %v; increase --ttl", ttl, core.DefaultTTL)}}
 	}
-	return []finding{{severity: healthy, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v; the default of %v also allows for pauses", ttl, defaultTTL)}}
+	return []finding{{severity: healthy, measured: true, text: fmt.Sprintf("the measured latency requires a TTL of at least %v; the default of %v also allows for pauses", ttl, core.DefaultTTL)}}
 }

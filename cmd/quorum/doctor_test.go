@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
@@ -128,12 +129,12 @@ func TestDoctorRecommendsMinimumTTL(t *testing.T) {
 		30 * time.Millisecond:  "TTL of at least 300ms",
 		501 * time.Millisecond: "increase --call-limit",
 	} {
-		found := ttlFindings(three, [][]sample{fakeSamples(1, took), nil, fakeSamples(1, time.Microsecond)}, defaultCallLimit)
+		found := ttlFindings(three, [][]sample{fakeSamples(1, took), nil, fakeSamples(1, time.Microsecond)}, core.MaxDefaultCallLimit)
 		if len(found) != 1 || !strings.Contains(found[0].text, want) {
 			t.Errorf("latency %v: got %+v, want %q", took, found, want)
 		}
 	}
-	if found := ttlFindings(three, make([][]sample, 3), defaultCallLimit); found != nil {
+	if found := ttlFindings(three, make([][]sample, 3), core.MaxDefaultCallLimit); found != nil {
 		t.Errorf("got %+v without any responses, want no findings", found)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
@@ -51,7 +52,7 @@ func (f *storeFlags) readsStandardInput() bool {
 }
 
 // callsPerOperation is the ratio of the default ReleaseLimit to the default CallLimit.
-const callsPerOperation = 5
+const callsPerOperation = core.DefaultReleaseLimit / core.MaxDefaultCallLimit
 
 // callOptions returns the options for --call-limit. ReleaseLimit bounds operations that consist
 // of several calls, so it grows in proportion unless it is configured.
@@ -64,7 +65,7 @@ func (f *storeFlags) callOptions() ([]quorum.Option, error) {
 		return nil, err
 	}
 	options := []quorum.Option{quorum.CallLimit(f.callLimit)}
-	if f.callLimit > time.Second && settings.From("release_limit") == "" {
+	if f.callLimit > core.MaxDefaultCallLimit && settings.From("release_limit") == "" {
 		options = append(options, quorum.ReleaseLimit(callsPerOperation*f.callLimit))
 	}
 	return options, nil

@@ -19,6 +19,8 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // runFlags are the flags of quorum run. quorum acquire has some of them.
@@ -143,7 +145,7 @@ func (r *runFlags) registerLocking(cmd *cobra.Command, settings ...string) {
 	f := cmd.Flags()
 	f.DurationVar(&r.wait, "wait", 0, "how long to wait for the lock; 0 tries once (default: no limit)")
 	f.BoolVar(&r.try, "try", false, "try once without waiting; same as --wait 0")
-	f.DurationVar(&r.ttl, "ttl", 15*time.Second, "how long the lock outlives a crashed holder")
+	f.DurationVar(&r.ttl, "ttl", core.DefaultTTL, "how long the lock outlives a crashed holder")
 	f.StringVar(&r.label, "label", "", "description of the holder; visible to all clients")
 	f.IntVarP(&r.conflictCode, "conflict-exit-code", "E", exit.Held, "exit code if the lock is held, 0 to 255; 0 also suppresses the message")
 	f.BoolVar(&r.quiet, "quiet", false, "suppress messages about contention and degraded stores")
@@ -151,11 +153,9 @@ func (r *runFlags) registerLocking(cmd *cobra.Command, settings ...string) {
 	f.IntVar(&r.slots, "slots", 0, "use KEY as a semaphore with this many slots; all clients must agree, and those without --slots are not excluded")
 	f.StringArrayVar(&r.also, "also", nil, "additional key to acquire, all or none; repeatable; --wait applies to each")
 	f.StringVar(&r.log, "log", "", "append lock events to this file, for quorum check")
-	f.StringVar(&r.orderName, "order", "quorum-at-once", "order in which to query the stores: "+orderNames)
+	f.StringVar(&r.orderName, "order", scenario.OrderName(core.DefaultOrder), "order in which to query the stores: "+scenario.OrderNames)
 	f.BoolVar(&r.failOnOutage, "fail-on-outage", false, "fail instead of waiting if no quorum is available")
 }
-
-const orderNames = "quorum-at-once, first-then-rest, all-at-once or in-order"
 
 // parseOrder accepts the same spellings as a configuration file.
 func parseOrder(name string) (quorum.Order, error) {
@@ -165,7 +165,7 @@ func parseOrder(name string) (quorum.Order, error) {
 			return order, nil
 		}
 	}
-	return 0, exit.Usagef("--order %q: must be one of %s", name, orderNames)
+	return 0, exit.Usagef("--order %q: must be one of %s", name, scenario.OrderNames)
 }
 
 // check sets the defaults that depend on other flags. It rejects settings under which the child
@@ -227,7 +227,7 @@ func (r *runFlags) check(cmd *cobra.Command) (err error) {
 // deriveTiming sets the defaults that depend on the TTL.
 func (r *runFlags) deriveTiming() {
 	if !r.fixedMargin {
-		r.margin = r.ttl / 5
+		r.margin = core.DefaultMargin(r.ttl)
 	}
 	if !r.fixedGrace {
 		r.grace = r.margin / 2

@@ -19,13 +19,14 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores/livesets"
 	"github.com/quorumlock/quorum/internal/opener/calllimit"
 )
 
 const (
-	// closeLimit bounds the release of locks at exit. It exceeds the default quorum.ReleaseLimit.
-	closeLimit = 6 * time.Second
+	// closeLimit bounds the release of locks at exit.
+	closeLimit = core.DefaultReleaseLimit + time.Second
 	// releaseWait bounds the time for releasing a lock after its use.
 	releaseWait = time.Second
 	// slowStoreLimit bounds the wait for unresponsive stores after a quorum has acknowledged the

@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
 )
@@ -138,10 +139,10 @@ func (f *File) build() error {
 		return err
 	}
 	if c.TTL == 0 {
-		c.TTL = 15 * time.Second
+		c.TTL = core.DefaultTTL
 	}
 	if c.MaxTTL == 0 {
-		c.MaxTTL = max(time.Minute, c.TTL)
+		c.MaxTTL = max(core.DefaultMaxTTL, c.TTL)
 	}
 	if c.Duration == 0 {
 		c.Duration = time.Minute
@@ -182,7 +183,7 @@ func (f *File) strategy(c *sim.Config) (err error) {
 }
 
 func (f *File) order(c *sim.Config) (err error) {
-	c.Order, err = ParseOrder(cmp.Or(f.Order, "quorum-at-once"))
+	c.Order, err = ParseOrder(cmp.Or(f.Order, OrderName(core.DefaultOrder)))
 	return err
 }
 

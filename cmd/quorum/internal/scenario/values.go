@@ -16,10 +16,13 @@ import (
 // OrderNames lists the names that [ParseOrder] takes.
 const OrderNames = "quorum-at-once, first-then-rest, all-at-once or in-order"
 
+// OrderName returns the name of a request order in flags and scenario files.
+func OrderName(order core.Order) string { return strings.ReplaceAll(order.String(), " ", "-") }
+
 // ParseOrder returns the request order with the given name.
 func ParseOrder(name string) (core.Order, error) {
 	for _, order := range []core.Order{core.InOrder, core.FirstThenRest, core.AllAtOnce, core.QuorumAtOnce} {
-		if name == strings.ReplaceAll(order.String(), " ", "-") {
+		if name == OrderName(order) {
 			return order, nil
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // The highest acceptable failure probabilities.
@@ -120,7 +122,7 @@ func compareWithRedlock(own, redlock *outcome) string {
 // ttlFor returns the shortest TTL, in whole seconds, at which a lease can still be renewed after a
 // pause that begins just before a renewal.
 func (s *size) ttlFor(pause time.Duration) time.Duration {
-	usable := 0.99 // the rest of the TTL is the allowance for clock drift
+	usable := 1 - core.DefaultDriftRate
 	if s.renewEvery == 0 {
 		usable -= 1.0 / 3
 	}

@@ -74,7 +74,7 @@ and frequent faults.`,
 	f := cmd.Flags()
 	f.IntSliceVar(&s.stores, "stores", []int{1, 3, 5}, "numbers of stores to compare")
 	f.DurationSliceVar(&s.ttls, "ttl", []time.Duration{5 * time.Second, 15 * time.Second, 30 * time.Second}, "TTLs to compare")
-	f.StringSliceVar(&s.orders, "order", []string{"quorum-at-once"}, "orders to compare: "+scenario.OrderNames)
+	f.StringSliceVar(&s.orders, "order", []string{scenario.OrderName(core.DefaultOrder)}, "orders to compare: "+scenario.OrderNames)
 	f.StringSliceVar(&s.strategies, "strategy", []string{"majority"}, "strategies to compare: majority or unanimous")
 	f.StringVar(&s.against, "against", "", "compare with another algorithm: redlock")
 	f.DurationVar(&s.callLimit, "call-limit", 0, "timeout of each call to a store (default: TTL/(stores+1), at most 1s)")
@@ -149,7 +149,7 @@ func (s *size) setups() ([]setup, error) {
 
 func (s *size) setup(stores int, ttl time.Duration, order, strategy string) (row setup, err error) {
 	row.Config = sim.Config{
-		Stores: stores, TTL: ttl, MaxTTL: max(ttl, time.Minute), CallLimit: s.callLimit, RenewEvery: s.renewEvery, Rates: true,
+		Stores: stores, TTL: ttl, MaxTTL: max(ttl, core.DefaultMaxTTL), CallLimit: s.callLimit, RenewEvery: s.renewEvery, Rates: true,
 	}
 	row.strategy = strategy
 	if row.Order, err = scenario.ParseOrder(order); err != nil {
@@ -159,7 +159,7 @@ func (s *size) setup(stores int, ttl time.Duration, order, strategy string) (row
 		return row, exit.Usagef("--strategy: %v", err)
 	}
 	if row.RenewEvery == 0 {
-		row.RenewEvery = ttl / 3
+		row.RenewEvery = core.DefaultRenewEvery(ttl)
 	}
 	if row.RenewEvery < time.Millisecond || row.RenewEvery > ttl/2 {
 		return row, exit.Usagef("--renew-every %v: must be between 1ms and half of the TTL, %v", row.RenewEvery, ttl)
@@ -215,7 +215,7 @@ func (s *size) table(stdout io.Writer, rows []setup, results []outcome) {
 		if row.redlock {
 			lock = "Redlock"
 		}
-		line(lock, fmt.Sprint(row.Stores), shortTime(row.TTL), strings.ReplaceAll(row.Order.String(), " ", "-"), row.strategy,
+		line(lock, fmt.Sprint(row.Stores), shortTime(row.TTL), scenario.OrderName(row.Order), row.strategy,
 			perMillion(o.lost), perMillion(o.unavailable), perMillion(o.overlap), perMillion(o.stale))
 	}
 	_ = t.Flush()

@@ -24,6 +24,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/config"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/stores/filestore"
 	"github.com/quorumlock/quorum/stores/pgstore"
@@ -36,9 +37,6 @@ const Variable = "QUORUM_STORES"
 
 // FileVariable is the environment variable that holds the path of the configuration file.
 const FileVariable = "QUORUM_CONFIG"
-
-// DefaultMaxTTL matches package quorum, so that the CLI and Go programs can share stores.
-const DefaultMaxTTL = time.Minute
 
 // Flags selects the stores. All clients of a lock must use the same stores and MaxTTL.
 type Flags struct {
@@ -108,7 +106,7 @@ func (f *Flags) RegisterStores(flags *pflag.FlagSet) {
 			"or local for a per-user directory on this machine\n"+
 			"(default: "+Variable+", else --config, else "+machinestores.File+", else local)")
 	flags.StringVar(&f.File, "stores-file", "", "file with one DSN per line; # begins a comment")
-	flags.DurationVar(&f.MaxTTL, "max-ttl", DefaultMaxTTL, "maximum --ttl of any client; must be the same on all clients")
+	flags.DurationVar(&f.MaxTTL, "max-ttl", core.DefaultMaxTTL, "maximum --ttl of any client; must be the same on all clients")
 }
 
 // apply sets omitted flags from the settings of the same name.
