@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/handover"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
@@ -180,7 +181,7 @@ func TestReleaseFromAnotherMachineAfterTheVotesWereRaised(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h.leases[0].data, err = h.leases[0].withToken(h.token - 1); err != nil {
+	if h.leases[0].data, err = handover.WithToken(h.leases[0].data, h.token-1); err != nil {
 		t.Fatal(err)
 	}
 	run(t, set, "release", h.encode()).expect(0)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/handover"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
@@ -91,7 +92,7 @@ func (s *session) resumeCurrent(ctx context.Context, marshaled marshaledLease) (
 		if vote.Owner != marshaled.owner {
 			continue
 		}
-		data, err := marshaled.withToken(vote.Token)
+		data, err := handover.WithToken(marshaled.data, vote.Token)
 		if err != nil {
 			return nil, err
 		}

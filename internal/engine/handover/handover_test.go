@@ -52,3 +52,47 @@ func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
 		t.Errorf("the fields that earlier releases know: %v", err)
 	}
 }
+
+func TestSummaryNeedsOnlyAValidOwner(t *testing.T) {
+	owner := strings.Repeat("00", 15) + "0a"
+	data := `{"Version":1,"Key":"k","Owner":"` + owner + `","Attempt":2,"Token":7,"TTL":1000000000,"Set":18446744073709551615}`
+	want := Summary{Key: "k", Owner: core.ID{15: 0x0a}, Attempt: 2, TTL: time.Second, Set: 1<<64 - 1}
+	for _, c := range []struct {
+		name, from, to string
+		ok             bool
+	}{
+		{"unchanged", "", "", true},
+		{"later version", `"Version":1`, `"Version":2,"Sum":1,"Added":true`, true},
+		{"short owner", owner, owner[2:], false},
+		{"long owner", owner, owner + "00", false},
+		{"owner is not hexadecimal", "0a", "0z", false},
+		{"truncated", "}", "", false},
+	} {
+		got, ok := Summarize([]byte(strings.Replace(data, c.from, c.to, 1)))
+		if ok != c.ok || (ok && got != want) {
+			t.Errorf("%s: Summarize = %+v, %v", c.name, got, ok)
+		}
+	}
+}
+
+func TestLeaseWithARaisedTokenHasAChecksum(t *testing.T) {
+	h := Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 9, Mode: core.Shared, TTL: time.Second, Set: 5}
+	want, err := Encode(h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.Token = 7
+	h.Given = 6
+	h.LastWrite = 3
+	data, err := Encode(h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := WithToken(data, 9); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("WithToken = %s, %v; want %s", got, err, want)
+	}
+	altered := bytes.Replace(data, []byte(`"Key":"k"`), []byte(`"Key":"x"`), 1)
+	if _, err := WithToken(altered, 9); err == nil {
+		t.Error("WithToken gave an altered lease a valid checksum")
+	}
+}
