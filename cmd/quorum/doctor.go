@@ -181,6 +181,18 @@ func lossFindings(status *quorum.Status) []finding {
 	}
 }
 
+// setupHinter is a store that suggests optional improvements to its setup.
+type setupHinter interface {
+	// Hints returns the suggestions. One that [quorum.Adviser] also returns is not a warning.
+	Hints() []string
+}
+
+// handoverHinter is a store that can test whether it passes a released lock to a waiter quickly.
+type handoverHinter interface {
+	// HandoverHint returns why the handover is slower than it could be, or "". It may query the server.
+	HandoverHint(ctx context.Context) string
+}
+
 // hintFinding suggests an optional improvement, which does not affect the exit code.
 func hintFinding(store, text string) finding {
 	return finding{severity: healthy, store: store, text: "hint: " + text}
@@ -188,7 +200,7 @@ func hintFinding(store, text string) finding {
 
 // handoverHint returns why a working store lacks the fast handover, or "".
 func (s *session) handoverHint(ctx context.Context, status quorum.StoreStatus, store quorum.Store) string {
-	hinter, ok := quorum.As[interface{ HandoverHint(context.Context) string }](store)
+	hinter, ok := quorum.As[handoverHinter](store)
 	if !ok || status.Err != nil || status.ProbeErr != nil {
 		return ""
 	}
@@ -248,7 +260,7 @@ func storeFindings(words view.Wording, set *quorum.Status, status quorum.StoreSt
 		add(warning, "cannot test whether the store accepts writes: %s", view.RootCause(status.Name, status.ProbeErr))
 	}
 	var hints []string
-	if hinter, ok := quorum.As[interface{ Hints() []string }](store); ok {
+	if hinter, ok := quorum.As[setupHinter](store); ok {
 		hints = hinter.Hints()
 	}
 	if adviser, ok := quorum.As[quorum.Adviser](store); ok {

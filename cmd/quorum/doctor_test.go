@@ -15,6 +15,16 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"
+	"github.com/quorumlock/quorum/stores/pgstore"
+	"github.com/quorumlock/quorum/stores/redisstore"
+)
+
+// If a signature changed, doctor would silently omit the store's hints.
+var (
+	_ setupHinter    = (*pgstore.Store)(nil)
+	_ setupHinter    = (*redisstore.Store)(nil)
+	_ handoverHinter = (*pgstore.Store)(nil)
+	_ handoverHinter = (*redisstore.Store)(nil)
 )
 
 func TestDoctorSortsFindingsBySeverity(t *testing.T) {
