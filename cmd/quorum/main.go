@@ -1,9 +1,17 @@
 // Command quorum runs a program while holding a named lock, and inspects locks. A lock is kept in
 // one store or in a quorum of independent stores.
 //
-// Each subcommand is in the files that begin with its name, except demo and sim, which are internal
-// packages. The other files are shared: flags.go parses common flags, session.go opens stores and
-// manages locks, scan.go lists them, reporter.go reports events, and causes.go and advice.go explain errors.
+// A subcommand starts in the file with its name, and a large one continues in files with that prefix.
+// These include the hidden subcommands that it starts, as in run_hold.go and acquire_renew.go. The
+// exceptions are demo and sim, which are the packages internal/demo and internal/simulate.
+//
+// Start with these files for the code that subcommands share:
+//
+//   - flags.go parses common flags.
+//   - session.go opens stores and manages locks, and scan.go lists them.
+//   - reporter.go reports events, and causes.go and advice.go explain errors.
+//   - handle.go defines the handle that acquire prints for held and release.
+//   - watch.go monitors the stores for top and ui.
 package main
 
 import (
