@@ -7,15 +7,23 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// onePercent is in parts per million, the unit of all probabilities and clock rates.
+const onePercent = million / 100
+
+// maxIntensity is the intensity of the runs with the most faults. Those with intensity 0 have none.
+const maxIntensity = 3
+
 // Random generates a configuration: the numbers of stores and clients, TTLs, workload and kinds of
 // faults. It keeps the nonzero fields of base, and Order if KeepOrder is set.
+//
+// Adding, removing or reordering a draw in this file changes the run that a seed produces.
 func Random(base Config, c Choices) Config {
 	pick := func(n int) int { return int(c.Choose(OfConfig, uint64(n))) }
 	probability := func(limit int) uint64 { // zero in half of all simulations
 		if pick(2) == 0 {
 			return 0
 		}
-		return uint64(pick(limit * 10_000))
+		return uint64(pick(limit))
 	}
 	if base.Stores == 0 && base.Rule == nil {
 		base.Stores = [...]int{3, 5, 3, 5, 4, 7, 1, 2}[pick(8)]
@@ -30,18 +38,29 @@ func Random(base Config, c Choices) Config {
 		base.TTL = [...]time.Duration{2 * time.Second, time.Second, 5 * time.Second, 10 * time.Second}[pick(4)]
 		base.MaxTTL = base.TTL * time.Duration(1+pick(4))
 	}
-	if drawn := core.Order(pick(4)); !base.KeepOrder {
-		base.Order = drawn
+	order := core.Order(pick(4)) // always drawn, so that KeepOrder does not shift the later draws
+	if !base.KeepOrder {
+		base.Order = order
 	}
 	if base.Duration == 0 {
 		base.Duration = 4*base.TTL + time.Duration(pick(8))*time.Second
 	}
 	if base.Work == (Work{}) {
 		base.Work = Work{
-			Think: time.Duration(1+pick(1000)) * time.Millisecond, Hold: base.TTL * time.Duration(1+pick(12)) / 4,
-			Shared: probability(70), Try: probability(40), Leak: probability(15), Cancel: probability(30), Extend: probability(30), Close: probability(8),
-			MixedTTLs: pick(3) == 2, AnyWay: probability(50), ReleaseImmediately: probability(50), IgnoreLoss: probability(50),
-			Promote: probability(60), Demote: probability(40),
+			Think:              time.Duration(1+pick(1000)) * time.Millisecond,
+			Hold:               base.TTL * time.Duration(1+pick(12)) / 4,
+			Shared:             probability(70 * onePercent),
+			Try:                probability(40 * onePercent),
+			Leak:               probability(15 * onePercent),
+			Cancel:             probability(30 * onePercent),
+			Extend:             probability(30 * onePercent),
+			Close:              probability(8 * onePercent),
+			MixedTTLs:          pick(3) == 2,
+			AnyWay:             probability(50 * onePercent),
+			ReleaseImmediately: probability(50 * onePercent),
+			IgnoreLoss:         probability(50 * onePercent),
+			Promote:            probability(60 * onePercent),
+			Demote:             probability(40 * onePercent),
 		}
 	}
 	if base.KeepOrder {
@@ -50,8 +69,11 @@ func Random(base Config, c Choices) Config {
 	if base.Skew == 0 {
 		base.Skew = time.Duration(pick(500)) * time.Millisecond
 	}
-	base.UnboundedDrift = base.UnboundedDrift || pick(6) == 5
-	base.Swarm, base.Rates = true, true
+	if !base.UnboundedDrift {
+		base.UnboundedDrift = pick(6) == 5
+	}
+	base.Swarm = true
+	base.Rates = true
 	return base
 }
 
@@ -63,38 +85,33 @@ func generatePlan(cfg *Config, c Choices) Plan {
 	if cfg.Plan.Noise != (Noise{}) {
 		p.Noise = cfg.Plan.Noise
 	}
-	var kinds []FaultKind
-	intensity := d.pick(4)
-	for k := range faultKinds {
-		if d.allowed(k) && d.pick(4) < intensity {
-			kinds = append(kinds, k)
-		}
-	}
-	if len(cfg.OnlyFaults) > 0 {
-		kinds, intensity = cfg.OnlyFaults, 3
-	}
+	kinds, intensity := d.kinds()
 	if len(kinds) == 0 {
 		return p
 	}
 	// Fencing tokens must increase if the clocks are synchronized or a quorum keeps its data.
-	anyLoss := 2*cfg.Skew <= cfg.MaxTTL/2 && !slices.ContainsFunc(kinds, FaultKind.disturbsStoreClock)
-	limit := 1 + intensity*int(cfg.Duration/(4*time.Second)+1)
-	for range 1 + d.pick(limit) {
+	smallSkew := 2*cfg.Skew <= cfg.MaxTTL/2
+	clocksSynchronized := smallSkew && !slices.ContainsFunc(kinds, FaultKind.disturbsStoreClock)
+	maxFaults := 1 + intensity*int(cfg.Duration/(4*time.Second)+1)
+	for range 1 + d.pick(maxFaults) {
 		f := d.fault(kinds[d.pick(len(kinds))])
-		if !f.Kind.mayLoseData() || anyLoss || d.quorumKeepsData(p.Faults, f) {
+		if !f.Kind.mayLoseData() || clocksSynchronized || d.quorumKeepsData(p.Faults, f) {
 			p.Faults = append(p.Faults, f)
 		}
 	}
 	return p
 }
 
+// planGenerator draws the parts of a Plan.
 type planGenerator struct {
 	cfg *Config
 	c   Choices
 }
 
+// pick draws a number from 0 to n-1.
 func (d *planGenerator) pick(n int) int { return int(d.c.Choose(OfPlan, uint64(n))) }
 
+// duration draws whole milliseconds from 0 to limit.
 func (d *planGenerator) duration(limit time.Duration) time.Duration {
 	return time.Duration(d.pick(int(limit/time.Millisecond)+1)) * time.Millisecond
 }
@@ -102,18 +119,38 @@ func (d *planGenerator) duration(limit time.Duration) time.Duration {
 func (d *planGenerator) noise() Noise {
 	n := Noise{Base: time.Duration(1+d.pick(2000)) * time.Microsecond, Spread: d.duration(100 * time.Millisecond)}
 	if d.pick(2) == 1 {
-		n.Loss = uint64(d.pick(100_000))
+		n.Loss = uint64(d.pick(10 * onePercent))
 	}
 	if d.pick(3) == 1 {
-		n.Double = uint64(d.pick(100_000))
+		n.Double = uint64(d.pick(10 * onePercent))
 	}
 	if d.pick(2) == 1 {
-		n.Late, n.LateBy = uint64(d.pick(100_000)), d.duration(2*d.cfg.MaxTTL)
+		n.Late = uint64(d.pick(10 * onePercent))
+		n.LateBy = d.duration(2 * d.cfg.MaxTTL)
 	}
 	if d.pick(3) == 1 {
-		n.Pauses = uint64(d.pick(30_000))
+		n.Pauses = uint64(d.pick(3 * onePercent))
 	}
 	return n
+}
+
+// kinds draws the intensity of a run and its kinds of faults. Each level of intensity adds a quarter
+// to the probability that a kind is included.
+func (d *planGenerator) kinds() (kinds []FaultKind, intensity int) {
+	intensity = d.pick(maxIntensity + 1)
+	for k := range faultKinds {
+		if !d.allowed(k) {
+			continue
+		}
+		threshold := d.pick(maxIntensity + 1)
+		if intensity > threshold {
+			kinds = append(kinds, k)
+		}
+	}
+	if len(d.cfg.OnlyFaults) > 0 {
+		return d.cfg.OnlyFaults, maxIntensity
+	}
+	return kinds, intensity
 }
 
 // allowed reports whether a kind of fault respects the protocol's assumptions.
@@ -144,7 +181,8 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 		}
 	}
 	if k.affectsClients() || k.affectsLinks() {
-		if d.pick(2) == 1 || k.affectsClients() {
+		singleClient := d.pick(2) == 1 // otherwise the links of all clients are affected
+		if singleClient || k.affectsClients() {
 			f.Clients = []int{d.pick(cfg.Clients)}
 		}
 	}
@@ -163,12 +201,12 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 		}
 		f.For = 0
 	case ClockRate, Drift:
-		f.Rate = int64(d.pick(400_000)) - 200_000
+		f.Rate = int64(d.pick(40*onePercent)) - 20*onePercent
 	case Lossy:
-		f.Rate = int64(d.pick(400_000))
+		f.Rate = int64(d.pick(40 * onePercent))
 	}
-	if k >= Crash && k <= RollBack {
-		f.For = d.duration(cfg.TTL)
+	if k == Crash || k.mayLoseData() {
+		f.For = d.duration(cfg.TTL) // half the limit of other faults
 	}
 	if k == Twins {
 		f.Stores = f.Stores.With(d.pick(cfg.Stores))
@@ -186,12 +224,12 @@ func (k FaultKind) disturbsStoreClock() bool {
 func (d *planGenerator) quorumKeepsData(before []Fault, f Fault) bool {
 	const recoveryRetryInterval = 3 * time.Second // a recovery tries again at least this often
 	span := f.For + 2*d.cfg.MaxTTL + recoveryRetryInterval
-	out := f.Stores
+	mayLoseData := f.Stores
 	for _, o := range before {
 		overlaps := o.At < f.At+span && f.At < o.At+span
 		if o.Kind.mayLoseData() && overlaps {
-			out |= o.Stores
+			mayLoseData |= o.Stores
 		}
 	}
-	return d.cfg.canRecover(out)
+	return d.cfg.canRecover(mayLoseData)
 }
