@@ -82,7 +82,7 @@ func (s *Store) send(ctx context.Context, limit time.Duration, q query) error {
 		}
 	}
 	if err != nil && !rolledBack(err) && !errors.Is(err, context.Canceled) {
-		s.testIdle(limit)
+		s.pingIdle(limit)
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	connectLimit = 5 * time.Second      // for a new connection, which continues if its caller gives up
-	testPause    = 2 * time.Second      // between tests of idle connections
+	pingPause    = 2 * time.Second      // between pings of idle connections
 	idlePoll     = 5 * time.Millisecond // between checks for an idle connection
 )
 
@@ -51,17 +51,17 @@ func (s *Store) keepConnected(ttl time.Duration) {
 	})
 }
 
-// testIdle tests all idle connections in the background after one has failed. They were
-// probably dropped together, and would otherwise cost one call each. Tests are spaced
+// pingIdle pings all idle connections in the background after one has failed. They were
+// probably dropped together, and would otherwise cost one call each. The pings are spaced
 // out because they take the connections away from calls.
-func (s *Store) testIdle(limit time.Duration) {
+func (s *Store) pingIdle(limit time.Duration) {
 	if limit <= 0 {
 		limit = connectLimit
 	}
-	s.idleTest.start(testPause, func() {
+	s.idlePing.start(pingPause, func() {
 		ctx, cancel := context.WithTimeout(s.open, limit)
 		defer cancel()
-		s.db.testIdle(ctx)
+		s.db.pingIdle(ctx)
 		// With long round trips, a call's timeout may be too short to connect.
 		if idle, _ := s.db.stats(); idle == 0 {
 			ctx, cancel := context.WithTimeout(s.open, connectLimit)

@@ -26,8 +26,8 @@ type database interface {
 	stats() (idle, busy int)
 	// exhausted reports whether every connection that the pool allows is in use.
 	exhausted() bool
-	// testIdle closes the idle connections that do not respond before ctx is done.
-	testIdle(ctx context.Context)
+	// pingIdle closes the idle connections that do not respond before ctx is done.
+	pingIdle(ctx context.Context)
 	// reset closes the idle connections, and if possible the others once they are idle.
 	reset()
 }
@@ -211,7 +211,7 @@ func (p *pgxPool) stats() (idle, busy int) {
 	return int(stat.IdleConns()), int(stat.AcquiredConns())
 }
 
-func (p *pgxPool) testIdle(ctx context.Context) {
+func (p *pgxPool) pingIdle(ctx context.Context) {
 	p.stalled.Store(true)
 	var all sync.WaitGroup
 	for _, c := range p.pool.AcquireAllIdle(ctx) {
@@ -301,7 +301,7 @@ func (d sqlDB) stats() (idle, busy int) {
 	return stats.Idle, stats.InUse
 }
 
-func (d sqlDB) testIdle(ctx context.Context) {
+func (d sqlDB) pingIdle(ctx context.Context) {
 	d.eachIdle(ctx, func(c sqlConn) { _ = c.PingContext(ctx) })
 }
 

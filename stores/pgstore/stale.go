@@ -9,36 +9,55 @@ import (
 // idle ones.
 //
 // pgx pings a connection that has been idle, and would wait for the response until the call times
-// out. After half of the timeout, a request for another connection therefore competes with that
+// out. After half of the timeout, a second request for a connection therefore competes with that
 // ping. The ping continues, because the server may only be slow, and may accept no new connection.
 func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, error) {
 	if idle, _ := s.db.stats(); idle == 0 {
 		return s.db.conn(ctx)
 	}
-	racing, finish := context.WithCancel(ctx)
-	defer finish()
-	var other conn
-	var otherErr error
-	ended := make(chan struct{})
-	timer := time.AfterFunc(pingPatience(ctx, limit), func() { // ends after finish, before the call returns
-		defer close(ended)
-		if other, otherErr = s.bypassIdle(racing, limit); otherErr == nil {
-			finish()
+	racing, endRace := context.WithCancel(ctx)
+	defer endRace()
+	var first, second connResult
+	secondDone := make(chan struct{})
+	timer := time.AfterFunc(pingPatience(ctx, limit), func() { // ends after endRace, before the call returns
+		defer close(secondDone)
+		second.conn, second.err = s.bypassIdle(racing, limit)
+		if second.err == nil {
+			endRace()
 		}
 	})
-	c, err := s.db.conn(racing)
-	if timer.Stop() {
-		return c, err
+	first.conn, first.err = s.db.conn(racing)
+	secondStarted := !timer.Stop()
+	if !secondStarted {
+		return first.conn, first.err
 	}
-	finish()
-	<-ended
-	switch {
-	case err == nil && otherErr == nil:
-		other.done()
-	case err != nil && (otherErr == nil || stateOf(otherErr) != ""): // the server's error says more than a timeout
-		return other, otherErr
+	endRace()
+	<-secondDone
+	return keepOne(first, second)
+}
+
+// connResult is the result of a request for a connection.
+type connResult struct {
+	conn conn
+	err  error
+}
+
+// keepOne chooses between the results of two competing requests. If both have succeeded, the second
+// connection goes back to the pool.
+func keepOne(first, second connResult) (conn, error) {
+	if first.err == nil {
+		if second.err == nil {
+			second.conn.done()
+		}
+		return first.conn, nil
 	}
-	return c, err
+	if second.err == nil {
+		return second.conn, nil
+	}
+	if stateOf(second.err) != "" { // the server's error says more than a timeout
+		return nil, second.err
+	}
+	return nil, first.err
 }
 
 // pingPatience returns half of the time that a call has. A ping that takes longer leaves too little
@@ -54,10 +73,16 @@ func pingPatience(ctx context.Context, limit time.Duration) time.Duration {
 }
 
 // bypassIdle returns a connection that is new or has just responded. The idle connections were
-// probably dropped together, so it first lets a test take them out of the pool.
+// probably dropped together, so it starts a ping on each of them. A connection leaves the pool for the
+// duration of its ping, and bypassIdle waits up to stalledWait for all of them to leave.
 func (s *Store) bypassIdle(ctx context.Context, limit time.Duration) (conn, error) {
-	s.testIdle(limit)
-	for end := uptime() + stalledWait; pause(ctx, idlePoll) && uptime() < end; {
+	s.pingIdle(limit)
+	deadline := uptime() + stalledWait
+	for {
+		canceled := !pause(ctx, idlePoll)
+		if canceled || uptime() >= deadline {
+			break
+		}
 		if idle, _ := s.db.stats(); idle == 0 {
 			break
 		}
