@@ -63,7 +63,7 @@ func (s *Store) Queues(on bool) { s.remote.Limits.Queues = on }
 func CleanTexts(s *Store) { valueServer{s}.CleanTexts() }
 
 // SetWitnessSlot replaces the random choice of witness keys, so that clients do not share any.
-func (s *Store) SetWitnessSlot(slot uint8) { s.witnessSlot = slot }
+func (s *Store) SetWitnessSlot(slot uint8) { s.ownWitness = slot }
 
 // PretendOlder gives the store an ID like that of a client that does not read the inbox.
 func (s *Store) PretendOlder() { s.clientID = rand.Text() }

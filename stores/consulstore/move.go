@@ -59,7 +59,7 @@ func (c *call) announceMove(ctx context.Context, p *plan) (*snapshot, error) {
 	vote, dir := p.announces, lockDir(c.Request.Key)
 	rewrite := c.opAt(api.KVCAS, dir+votePart+vote.session, vote.index, encode(vote.voteValue)) // keeps the session
 	rewrite.KV.Flags = vote.nextFlags()
-	t := &txn{kind: minorTxn, dir: dir, ops: api.TxnOps{rewrite}, recordIndex: p.before.recordIndex, generation: p.before.record.Life}
+	t := &txn{kind: minorTxn, dir: dir, ops: api.TxnOps{rewrite}, recordIndex: p.before.recordIndex, recordLife: p.before.record.Life}
 	began := time.Now()
 	applied, err := c.submit(ctx, c.writes, t)
 	if err == nil && !applied {

@@ -87,7 +87,7 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	}
 	p.kind = criticalTxn
 	p.recordIndex = snap.recordIndex
-	p.generation = p.after.record.Life
+	p.recordLife = p.after.record.Life
 	if recordStays {
 		p.dir = lockDir(key)
 		if p.own == nil {

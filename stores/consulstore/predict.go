@@ -140,7 +140,7 @@ func (c *call) predict(key string) *prediction {
 // hasStableWitness reports whether the checkpoint's witness key rules out a restore, and is unlikely to be
 // rewritten before this call compares it.
 func (c *call) hasStableWitness(known checkpoint) bool {
-	isOwn := known.slot|1 == c.witnessSlot|1
+	isOwn := known.witnessID|1 == c.ownWitness|1
 	return isOwn && known.provenBy(known.witness.Index) && c.predictor.updates.Load() == 1
 }
 
@@ -167,6 +167,6 @@ func (c *call) adoptPrediction(key string) bool {
 // checkPrediction completes the transaction that acts on a prediction.
 func (c *call) checkPrediction(p *plan) {
 	if proof := c.predicted.proof; proof != nil {
-		p.ops = append(p.ops, c.checkIndex(witnessKey(proof.slot), proof.witness.Index))
+		p.ops = append(p.ops, c.checkIndex(witnessKey(proof.witnessID), proof.witness.Index))
 	}
 }

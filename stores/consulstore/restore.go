@@ -30,14 +30,17 @@ import (
 
 // checkpoint is the newest state of the cluster that a client has seen.
 type checkpoint struct {
-	last       modelstore.Position // of lastKey
-	witness    modelstore.Position // of the witness key in slot; zero if none is known
-	slot       uint8
-	generation int // increases whenever the cluster turns out to have lost data
+	last      modelstore.Position // of lastKey
+	witness   modelstore.Position // of the key that witnessID selects; zero if none is known
+	witnessID uint8               // one of the 256 witness keys; see witnessKey
+
+	// lossesSeen increases whenever this client learns that the cluster has lost data. Unlike the
+	// record's Life, it is not stored, and increases even before the quarantine starts.
+	lossesSeen int
 }
 
 // lostIndex is the index of checkpoint.last after data loss was detected. Every state is
-// then older than the checkpoint, until a quarantine increments the generation of the record.
+// then older than the checkpoint, until a quarantine increments the record's Life.
 const lostIndex = math.MaxUint64
 
 // provenBy reports whether a key that still has this index proves that nothing up to the
@@ -66,16 +69,17 @@ func (h *history) advanceLast(to modelstore.Position) {
 		return
 	}
 	if to.Index == lostIndex || (from.Life > 0 && to.Life > from.Life) {
-		h.newest.generation++
+		h.newest.lossesSeen++
 	}
 	h.newest.last = to
 }
 
-func (h *history) advanceWitness(slot uint8, to modelstore.Position) {
+func (h *history) advanceWitness(witnessID uint8, to modelstore.Position) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.newest.witness.Before(to) {
-		h.newest.witness, h.newest.slot = to, slot
+		h.newest.witness = to
+		h.newest.witnessID = witnessID
 	}
 }
 
@@ -90,28 +94,28 @@ func (h *history) observe(known checkpoint, seen *header) (lost bool) {
 	}
 	h.advanceLast(last)
 	_, name, _ := strings.Cut(seen.lastValue, " ") // older clients name no witness
-	if slot, err := strconv.ParseUint(name, 16, 8); err == nil {
-		h.advanceWitness(uint8(slot), last)
+	if witnessID, err := strconv.ParseUint(name, 16, 8); err == nil {
+		h.advanceWitness(uint8(witnessID), last)
 	}
 	return false
 }
 
-func witnessKey(slot uint8) string { return fmt.Sprintf("%s%02x", witnessDir, slot) }
+func witnessKey(witnessID uint8) string { return fmt.Sprintf("%s%02x", witnessDir, witnessID) }
 
-// nextSlot returns the witness key to write. It avoids the one that is being checked, so that
+// nextWitness selects the witness key to write. It avoids the one that is being checked, so that
 // the evidence of a restore survives a write whose response is lost.
-func (s *Store) nextSlot(known checkpoint) uint8 {
-	if known.slot == s.witnessSlot {
-		return s.witnessSlot ^ 1
+func (s *Store) nextWitness(known checkpoint) uint8 {
+	if known.witnessID == s.ownWitness {
+		return s.ownWitness ^ 1
 	}
-	return s.witnessSlot
+	return s.ownWitness
 }
 
 // touch advances the index of a key. The value is random because Consul ignores a write that
 // changes nothing.
-func (s *Store) touch(key string, slot uint8) *api.TxnOp {
+func (s *Store) touch(key string, witnessID uint8) *api.TxnOp {
 	op := s.op(api.KVSet, key)
-	op.KV.Value = fmt.Appendf(nil, "%x %02x", rand.Uint64(), slot)
+	op.KV.Value = fmt.Appendf(nil, "%x %02x", rand.Uint64(), witnessID)
 	return op
 }
 

@@ -21,9 +21,9 @@ type session struct {
 	id      string
 	ttl     time.Duration
 	renewed clock.Instant // taken before the request that created or renewed it was sent
-	// generation is that of the checkpoint at creation. A restore may bring back votes that the
+	// lossesSeen is that of the checkpoint at creation. A restore may bring back votes that the
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
-	generation int
+	lossesSeen int
 	onAgent    bool // it belongs to the agent's node; see node.go
 }
 
@@ -42,7 +42,7 @@ func padding(ttl time.Duration) time.Duration {
 // create creates a session whose keys are deleted when it expires. It has no health checks, which
 // could end it before its TTL.
 func (s *Store) create(ctx context.Context, ttl time.Duration) (_ *session, err error) {
-	made := &session{ttl: ttl, renewed: s.clock.Now(), generation: s.history.checkpoint().generation}
+	made := &session{ttl: ttl, renewed: s.clock.Now(), lossesSeen: s.history.checkpoint().lossesSeen}
 	made.id, made.onAgent, err = s.createSession(ctx, api.SessionEntry{
 		Name: "quorum " + s.remote.Member.Name, TTL: (ttl + padding(ttl)).String(), Behavior: api.SessionBehaviorDelete, LockDelay: lockDelay,
 	})
@@ -108,11 +108,11 @@ func (s *Store) keepSpare(of *session) {
 
 // takeSpare returns the most recently used spare session with exactly this TTL, or nil.
 func (s *Store) takeSpare(ttl time.Duration) *session {
-	now, generation := s.clock.Now(), s.history.checkpoint().generation
+	now, lossesSeen := s.clock.Now(), s.history.checkpoint().lossesSeen
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
 	s.spares.free = slices.DeleteFunc(s.spares.free, func(of *session) bool {
-		return now.Sub(of.renewed) >= of.ttl || of.generation != generation || s.misplaced(of)
+		return now.Sub(of.renewed) >= of.ttl || of.lossesSeen != lossesSeen || s.misplaced(of)
 	})
 	for i, of := range slices.Backward(s.spares.free) {
 		if of.ttl == ttl {

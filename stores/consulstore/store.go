@@ -40,7 +40,7 @@ type Store struct {
 	identityDenied atomic.Bool // the ACL token may not use identityKey
 	node           nodeAccess
 	history        history
-	witnessSlot    uint8
+	ownWitness     uint8 // one of this client's two witness keys; see nextWitness
 	predictor      predictor
 	lastHeader     atomic.Pointer[header] // as of the latest request that joined a queue
 	races          *modelstore.Races
@@ -94,7 +94,7 @@ func New(name string, client *api.Client, options ...Option) (*Store, error) {
 	s := &Store{
 		client: client, prefix: defaultPrefix + "/",
 		clientID: inboxClient + rand.Text()[:12],
-		clock:    clock.System(), wall: time.Now, races: modelstore.NewRaces(), witnessSlot: uint8(mathrand.Uint32()),
+		clock:    clock.System(), wall: time.Now, races: modelstore.NewRaces(), ownWitness: uint8(mathrand.Uint32()),
 		txnSlots: make(slots, maxTxnRequests), sessionSlots: make(slots, maxSessionRequests),
 		voteSlots: make(slots, maxWatchRequests), wakeSlots: make(slots, maxWatchRequests),
 		listing: newSharedListing(), created: time.Now(),

@@ -27,13 +27,17 @@ const (
 	batchStall = 50 * time.Millisecond
 )
 
-// txnKind determines which evidence a transaction leaves for detecting a restore.
+// txnKind determines which evidence a transaction leaves for detecting that the cluster was
+// restored from a snapshot.
+//
+// The evidence is a key whose index is lower than one that a client has seen. All clients overwrite
+// lastKey, so each also writes a witness key, which other clients normally only read. See restore.go.
 type txnKind uint8
 
 const (
-	readTxn     txnKind = iota
-	minorTxn            // writes a witness key; losing it cannot break a guarantee
-	criticalTxn         // also writes lastKey
+	readTxn     txnKind = iota // leaves no evidence
+	minorTxn                   // writes a witness key; losing the transaction cannot break a guarantee
+	criticalTxn                // also writes lastKey
 )
 
 // txn is an atomic group of operations. Several may share one Consul transaction.
@@ -45,7 +49,7 @@ type txn struct {
 	recordIndex uint64 // of the record on which the operations are based
 	checkRecord bool   // fail if the record has changed
 	needsHeader bool   // read the header even if a comparison rules out a restore
-	generation  int64  // of the record afterward
+	recordLife  int64  // the record's Life, which counts data losses, after the operations
 
 	// The outcome, valid only if sending returned no error.
 	rejection error  // why nothing was applied, usually a failed comparison
@@ -171,14 +175,15 @@ type merged struct {
 	ops    api.TxnOps
 	owners [][]*txn // the transactions that depend on each operation
 
-	kind        txnKind
-	known       checkpoint
-	readsHeader bool
+	kind        txnKind    // the highest among txns
+	known       checkpoint // the newest state that the client had seen before sending
+	readsHeader bool       // ops also read the record and the evidence of a restore
 }
 
 func (m *merged) add(owners []*txn, ops ...*api.TxnOp) {
 	for _, op := range ops {
-		m.ops, m.owners = append(m.ops, op), append(m.owners, owners)
+		m.ops = append(m.ops, op)
+		m.owners = append(m.owners, owners)
 	}
 }
 
@@ -186,24 +191,26 @@ func (m *merged) add(owners []*txn, ops ...*api.TxnOp) {
 // prefix pass through here, so none overwrites the evidence of a restore without checking it.
 func (s *Store) merge(txns []*txn) *merged {
 	m := &merged{txns: txns, known: s.history.checkpoint()}
-	m.readsHeader = slices.ContainsFunc(txns, func(t *txn) bool { return t.needsHeader }) ||
-		!slices.ContainsFunc(txns, func(t *txn) bool { return m.known.provenBy(t.compared()) })
+	needsHeader := slices.ContainsFunc(txns, func(t *txn) bool { return t.needsHeader })
+	rulesOutRestore := slices.ContainsFunc(txns, func(t *txn) bool { return m.known.provenBy(t.compared()) })
+	m.readsHeader = needsHeader || !rulesOutRestore
 	if m.readsHeader {
-		m.add(txns, s.op(api.KVGetTree, setDir), s.op(api.KVGetTree, witnessKey(m.known.slot)))
+		m.add(txns, s.op(api.KVGetTree, setDir), s.op(api.KVGetTree, witnessKey(m.known.witnessID)))
 	}
-	if checking := slices.DeleteFunc(slices.Clone(txns), func(t *txn) bool { return !t.checkRecord }); len(checking) > 0 {
+	checking := slices.DeleteFunc(slices.Clone(txns), func(t *txn) bool { return !t.checkRecord })
+	if len(checking) > 0 {
 		m.add(checking, s.checkIndex(recordKey, txns[0].recordIndex))
 	}
 	for i, t := range txns {
 		m.add(txns[i:i+1], t.ops...)
 		m.kind = max(m.kind, t.kind)
 	}
-	slot := s.nextSlot(m.known)
+	witnessID := s.nextWitness(m.known)
 	if m.kind != readTxn {
-		m.add(txns, s.touch(witnessKey(slot), slot))
+		m.add(txns, s.touch(witnessKey(witnessID), witnessID))
 	}
 	if m.kind == criticalTxn {
-		m.add(txns, s.touch(lastKey, slot))
+		m.add(txns, s.touch(lastKey, witnessID))
 	}
 	return m
 }
@@ -228,7 +235,7 @@ func (m *merged) reject(errs api.TxnErrors) []*txn {
 // distribute gives each transaction its results, and advances the client's history.
 func (s *Store) distribute(m *merged, results api.TxnResults) error {
 	var h header
-	var written modelstore.Position
+	var writeIndex uint64
 	for _, result := range results {
 		kv := result.KV
 		if kv == nil {
@@ -240,24 +247,36 @@ func (s *Store) distribute(m *merged, results api.TxnResults) error {
 				return err
 			}
 		} else if strings.HasPrefix(key, witnessDir) {
-			written.Index = kv.ModifyIndex
+			writeIndex = kv.ModifyIndex
 		}
 		if i := slices.IndexFunc(m.txns, func(t *txn) bool { return strings.HasPrefix(key, t.dir) }); i >= 0 {
 			m.txns[i].results = append(m.txns[i].results, kv)
 		}
 	}
-	h.rolledBack = m.readsHeader && s.history.observe(m.known, &h)
-	written.Life = max(m.known.last.Life, h.record.Life)
-	for _, t := range m.txns {
-		t.header, written.Life = h, max(written.Life, t.generation)
+	if m.readsHeader {
+		h.rolledBack = s.history.observe(m.known, &h)
 	}
+	for _, t := range m.txns {
+		t.header = h
+	}
+	if m.kind != readTxn {
+		s.rememberWrite(m, h.record.Life, writeIndex)
+	}
+	return nil
+}
+
+// rememberWrite advances the client's history to the index at which m was applied, so that the client
+// detects a restore that undoes m. lifeBefore is the Life of the record that m has read, or 0.
+func (s *Store) rememberWrite(m *merged, lifeBefore int64, index uint64) {
+	life := max(m.known.last.Life, lifeBefore)
+	for _, t := range m.txns {
+		life = max(life, t.recordLife)
+	}
+	written := modelstore.Position{Life: life, Index: index}
 	if m.kind == criticalTxn {
 		s.history.advanceLast(written)
 	}
-	if m.kind != readTxn {
-		s.history.advanceWitness(s.nextSlot(m.known), written)
-	}
-	return nil
+	s.history.advanceWitness(s.nextWitness(m.known), written)
 }
 
 // op returns an operation on a key under the store's prefix.
