@@ -41,8 +41,8 @@ func Read(path, resource string, environ []string) (s *Settings, unread []string
 	for _, name := range sortedKeys(all) {
 		s.addWarning(all[name].suspicion)
 	}
-	s.useSet(systemSet(environ, path != ""))
-	if s.from["stores"] != "" || s.storesErr != nil {
+	s.inheritStores(systemStores(environ, path != ""))
+	if s.hasStores() || s.storesErr != nil {
 		return s, unread, nil
 	}
 	if path == "" {
@@ -59,12 +59,12 @@ func Read(path, resource string, environ []string) (s *Settings, unread []string
 // read returns the settings of each resource from the file and the environment, and the
 // unrecognized variables.
 func read(path string, environ []string) (map[string]*Settings, []string, error) {
-	explicit := path != "" // the caller specified a file
-	if !explicit {
+	pathGiven := path != "" // the caller specified a file
+	if !pathGiven {
 		path = findFile(environ)
 	}
 	f, err := readFile(path)
-	if !explicit && errors.Is(err, fs.ErrPermission) { // the file may hold secrets, and this user may configure other stores
+	if !pathGiven && errors.Is(err, fs.ErrPermission) { // the file may hold secrets, and this user may configure other stores
 		f.values, err = map[string]any{"stores": err}, nil
 	}
 	if err != nil {
@@ -75,23 +75,23 @@ func read(path string, environ []string) (map[string]*Settings, []string, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	if s := all[Default]; s != nil && s.from["stores"] != "" && path == machinestores.Settings {
+	if s := all[Default]; s != nil && s.hasStores() && path == machinestores.Settings {
 		s.addSystemChange()
 	}
-	if set := enclosingRunSet(environ); set != nil && !explicit {
+	if enclosing := enclosingRunStores(environ); enclosing != nil && !pathGiven {
 		if all[Default] == nil {
 			all[Default] = newSettings()
 		}
-		for _, field := range setFields {
+		for _, field := range storeSetFields {
 			delete(all[Default].from, field)
 		}
-		all[Default].useSet(set)
+		all[Default].inheritStores(enclosing)
 	}
 	unread, err := applyEnvironment(all, environ)
 	if err != nil {
 		return nil, nil, err
 	}
-	useCommonStores(all, environ, explicit)
+	useCommonStores(all, environ, pathGiven)
 	f.addWarnings(all)
 	return all, unread, nil
 }
@@ -123,7 +123,7 @@ func (f *file) resources() (map[string]*Settings, error) {
 		if other := all[name].from[field]; other != "" {
 			return fmt.Errorf("%w: %s: resource %q: %s is also set in %s", quorum.ErrInvalidOption, place, name, field, other)
 		}
-		return all[name].set(field, v, place, fmt.Sprintf("%s: resource %q: %s", place, name, field))
+		return all[name].assign(field, v, place, fmt.Sprintf("%s: resource %q: %s", place, name, field))
 	}
 	for _, name := range sortedKeys(f.values) {
 		value, place := f.values[name], f.place(name, "")
@@ -189,7 +189,7 @@ func (f *file) topLevelField(name string) string {
 
 // applyEnvironment sets fields from variables and returns the unrecognized variables.
 func applyEnvironment(all map[string]*Settings, environ []string) (unread []string, err error) {
-	nested := enclosingRunSet(environ) != nil
+	nested := enclosingRunStores(environ) != nil
 	named := map[string][]string{} // the fields that variables set, by resource
 	for _, entry := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(entry, "=")
@@ -214,7 +214,7 @@ func applyEnvironment(all map[string]*Settings, environ []string) (unread []stri
 		if all[resource] == nil {
 			all[resource] = newSettings()
 		}
-		if err := all[resource].set(field, value, name, "variable "+name); err != nil {
+		if err := all[resource].assign(field, value, name, "variable "+name); err != nil {
 			return nil, err
 		}
 		named[resource] = append(named[resource], field)

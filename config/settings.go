@@ -104,9 +104,9 @@ func fieldNamed(text string) string {
 	return ""
 }
 
-// set assigns a field. from is the value's source, and about is the prefix for errors. An error in
+// assign sets a field. from is the value's source, and about is the prefix for errors. An error in
 // stores is kept in storesErr, because it matters only if those stores are used.
-func (s *Settings) set(field string, v any, from, about string) error {
+func (s *Settings) assign(field string, v any, from, about string) error {
 	err, _ := v.(error)
 	if newSetFields[field] && isEmpty(v) { // no membership change is in progress
 		s.unset(field)

@@ -12,40 +12,47 @@ import (
 	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
-// useCommonStores makes resources without stores inherit the set of [Default], which inherits the
-// system-wide set. If there are no resources, the system-wide set becomes Default.
-func useCommonStores(all map[string]*Settings, environ []string, explicit bool) {
+// hasStores reports whether a file or a variable specifies the stores of s.
+func (s *Settings) hasStores() bool { return s.from["stores"] != "" }
+
+// useCommonStores makes resources without stores inherit those of [Default], which inherits the
+// system-wide stores. If there are no resources, the system-wide stores become Default.
+// pathGiven is as in systemStores.
+func useCommonStores(all map[string]*Settings, environ []string, pathGiven bool) {
 	common := all[Default]
-	if common == nil || common.from["stores"] == "" {
-		common = systemSet(environ, explicit)
+	if common == nil || !common.hasStores() {
+		common = systemStores(environ, pathGiven)
 	}
-	if len(all) == 0 && (common.from["stores"] != "" || common.storesErr != nil) {
+	if len(all) == 0 && (common.hasStores() || common.storesErr != nil) {
 		all[Default] = newSettings()
 	}
 	for _, s := range all {
-		if s.from["stores"] == "" {
-			s.useSet(common)
+		if !s.hasStores() {
+			s.inheritStores(common)
 		}
 	}
 }
 
-// useSet inherits the stores and related settings from other, except those that s sets itself.
-func (s *Settings) useSet(other *Settings) {
+// inheritStores inherits the stores and related settings from other, except those that s already has.
+func (s *Settings) inheritStores(other *Settings) {
 	s.storesErr = other.storesErr
-	for _, field := range setFields {
+	for _, field := range storeSetFields {
 		if s.from[field] == "" {
 			s.copy(field, other)
 		}
 	}
 }
 
-// systemSet returns the stores of an enclosing `quorum run`, or else those in the system-wide files.
-func systemSet(environ []string, explicit bool) *Settings {
-	if set := enclosingRunSet(environ); set != nil {
-		return set
+// systemStores returns the stores of an enclosing `quorum run`, or else those in the system-wide files.
+//
+// pathGiven means that the program passed the path of its own configuration file. The default file,
+// which findFile selects, has then not been read yet, and takes precedence over machinestores.File.
+func systemStores(environ []string, pathGiven bool) *Settings {
+	if enclosing := enclosingRunStores(environ); enclosing != nil {
+		return enclosing
 	}
 	s := newSettings()
-	if explicit { // otherwise that file was read already
+	if pathGiven {
 		all, _, err := read("", withoutSettings(environ))
 		if err != nil {
 			s.storesErr = err
@@ -66,7 +73,8 @@ func systemSet(environ []string, explicit bool) *Settings {
 		s.storesErr = fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, machinestores.File, err)
 		return s
 	}
-	s.stores, s.from["stores"] = found, machinestores.File
+	s.stores = found
+	s.from["stores"] = machinestores.File
 	s.addSystemChange()
 	return s
 }
@@ -80,37 +88,49 @@ func withoutSettings(environ []string) []string {
 }
 
 // variable returns the value of a variable. The last entry wins, as in os/exec.
-func variable(environ []string, name string) (value string, set bool) {
+func variable(environ []string, name string) (value string, found bool) {
 	for _, entry := range environ {
 		if v, ok := strings.CutPrefix(entry, name+"="); ok {
-			value, set = v, true
+			value = v
+			found = true
 		}
 	}
-	return value, set
+	return value, found
 }
 
-// setFields are the settings in which all clients of a set of stores must agree.
-var setFields = []string{"stores", "strategy", "max_ttl", "new_stores", "new_strategy", "new_max_ttl"}
+// storeSetFields are the settings in which all clients of a set of stores must agree.
+var storeSetFields = []string{"stores", "strategy", "max_ttl", "new_stores", "new_strategy", "new_max_ttl"}
 
-// enclosingRunSet returns the stores of an enclosing `quorum run`, or nil. They are inherited rather
+// enclosingRunStores returns the stores of an enclosing `quorum run`, or nil. They are inherited rather
 // than configured, so they do not override the program's own file. In addition to locks,
 // QUORUM_HELD may contain an entry such as "set:max_ttl=2m0s&strategy=unanimous".
-func enclosingRunSet(environ []string) *Settings {
+func enclosingRunStores(environ []string) *Settings {
 	held, nested := variable(environ, heldVariable)
 	stores, named := variable(environ, storesVariable)
 	if !nested || !named {
 		return nil
 	}
 	s := newSettings()
-	_ = s.set("stores", stores, storesVariable, storesVariable)
-	for _, word := range strings.Fields(held) {
-		text, ok := strings.CutPrefix(word, "set:")
-		set, err := url.ParseQuery(text)
-		for _, field := range setFields {
-			if ok && err == nil && set.Has(field) {
-				s.storesErr = errors.Join(s.storesErr, s.set(field, set.Get(field), heldVariable, heldVariable))
-			}
+	_ = s.assign("stores", stores, storesVariable, storesVariable) // an error is kept in storesErr
+	for _, entry := range strings.Fields(held) {
+		if query, ok := strings.CutPrefix(entry, "set:"); ok {
+			s.assignFromHeld(query)
 		}
 	}
 	return s
+}
+
+// assignFromHeld assigns the storeSetFields in a URL query from QUORUM_HELD. It ignores a malformed
+// query, and adds invalid values to storesErr.
+func (s *Settings) assignFromHeld(query string) {
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return
+	}
+	for _, field := range storeSetFields {
+		if values.Has(field) {
+			err := s.assign(field, values.Get(field), heldVariable, heldVariable)
+			s.storesErr = errors.Join(s.storesErr, err)
+		}
+	}
 }
