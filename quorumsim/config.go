@@ -94,9 +94,9 @@ func (c Config) withDefaults() Config {
 		c.Strategy = Majority
 	}
 	or(&c.Duration, time.Minute)
-	or(&c.TTL, 15*time.Second)
-	or(&c.MaxTTL, max(time.Minute, c.TTL))
-	or(&c.RenewEvery, c.TTL/3)
+	or(&c.TTL, core.DefaultTTL)
+	or(&c.MaxTTL, max(core.DefaultMaxTTL, c.TTL))
+	or(&c.RenewEvery, core.DefaultRenewEvery(c.TTL))
 	if !c.Swarm {
 		or(&c.Latency, time.Millisecond)
 	}

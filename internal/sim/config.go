@@ -107,14 +107,14 @@ func (c Config) withDefaults() Config {
 	}
 	or(&c.TTL, 10*time.Second)
 	or(&c.MaxTTL, 2*c.TTL)
-	or(&c.RenewEvery, c.TTL/3)
-	or(&c.CallLimit, min(c.TTL/time.Duration(c.members()+1), time.Second))
-	or(&c.ReleaseLimit, 5*time.Second)
-	or(&c.BackoffMin, 10*time.Millisecond)
-	or(&c.BackoffMax, time.Second)
-	or(&c.DriftFixed, 2*time.Millisecond)
+	or(&c.RenewEvery, core.DefaultRenewEvery(c.TTL))
+	or(&c.CallLimit, core.DefaultCallLimit(c.TTL, c.members()))
+	or(&c.ReleaseLimit, core.DefaultReleaseLimit)
+	or(&c.BackoffMin, core.DefaultBackoffMin)
+	or(&c.BackoffMax, core.DefaultBackoffMax)
+	or(&c.DriftFixed, core.DefaultDriftFixed("linux")) // a seed gives the same run on every system
 	if c.DriftPPM == 0 {
-		c.DriftPPM = 10_000
+		c.DriftPPM = core.DefaultDriftRate * million
 	}
 	or(&c.Duration, 20*time.Second)
 	or(&c.Work.Think, 500*time.Millisecond)

@@ -261,7 +261,7 @@ func (sim *Simulation) newNestedCall(d *driver, call *core.Call) *nestedCall {
 	n := sim.zone.N()
 	cfg := core.Config{
 		Rule: sim.zone, Ranking: core.RankingOf(contactOrder(d.lease.key, n)...), Request: call.Req, Nested: !sim.cfg.Mutant.Has(NestedSetRollsBack), Bugs: sim.cfg.Bugs,
-		AttemptTimeout: call.Req.Limit, CallLimit: min(call.Req.Limit/time.Duration(n+1), time.Second), ReleaseLimit: call.Req.Limit,
+		AttemptTimeout: call.Req.Limit, CallLimit: core.DefaultCallLimit(call.Req.Limit, n), ReleaseLimit: call.Req.Limit,
 	}
 	if sim.cfg.Doubles {
 		cfg.Doubles = core.Full(n)

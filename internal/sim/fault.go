@@ -69,7 +69,9 @@ func (k FaultKind) affectsLinks() bool {
 }
 
 // mayLoseData reports whether a store must assume afterward that it has lost data.
-func (k FaultKind) mayLoseData() bool { return Restart <= k && k <= RollBack }
+func (k FaultKind) mayLoseData() bool {
+	return k == Restart || k == Forget || k == Flush || k == RollBack
+}
 
 // Fault is an injected failure. The comment on each kind names the fields that it uses.
 type Fault struct {

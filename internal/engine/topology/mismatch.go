@@ -114,7 +114,7 @@ func (s *Set) likelySets(maxTTL time.Duration, alternatives []string) (all []lik
 				some = append(some, name)
 			}
 		}
-		for _, d := range []time.Duration{maxTTL, time.Minute} {
+		for _, d := range []time.Duration{maxTTL, core.DefaultMaxTTL} {
 			add(some, strategy, d, "configured for "+strings.Join(some, ", ")+" only")
 		}
 	}

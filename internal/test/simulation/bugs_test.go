@@ -98,7 +98,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "occupied-store-waits-for-the-next-renewal",
-		edits:   []edit{{"internal/core/backfill.go", "if obstacles == 0 ||", "if BUG || obstacles == 0 ||"}},
+		edits:   []edit{{"internal/core/early_round.go", "if obstacles == 0 ||", "if BUG || obstacles == 0 ||"}},
 		symptom: "^stall/spare vote",
 		strict:  true,
 		needs:   []feature{usePollers},
