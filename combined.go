@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/driver"
 	"github.com/quorumlock/quorum/internal/engine/dsn"
 	"github.com/quorumlock/quorum/internal/engine/topology"
@@ -572,3 +573,29 @@ func ParseDSN(text string) (*url.URL, error) {
 // MaskDSN returns a DSN that is safe to display, with passwords and secret parameters replaced by
 // xxxxx. For an invalid DSN it keeps at most the scheme or a server address.
 func MaskDSN(text string) string { return dsn.Mask(text) }
+
+// noQuorumError means that too few members of a CombinedStore gave a definite response, so the
+// outcome is unknown. Because a release must reach every member, it is also returned when only a
+// quorum has acknowledged one and the rest must be retried.
+type noQuorumError struct {
+	votes    []Vote
+	released bool // a quorum acknowledged the release
+}
+
+func (e *noQuorumError) Error() string {
+	if e.released {
+		return fmt.Sprintf("released, but some members did not acknowledge: %s", voteText(e.votes, display.MaxError))
+	}
+	return fmt.Sprintf("too few members are available: %s", voteText(e.votes, display.MaxError))
+}
+
+// Is matches the members' errors. There is no Unwrap: errors.As must not find a member's
+// RefusedError, because the set as a whole did not reject the request.
+func (e *noQuorumError) Is(target error) bool {
+	for _, err := range voteErrors(e.votes) {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	return false
+}

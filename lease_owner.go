@@ -32,6 +32,29 @@ func runHolding(ctx context.Context, lease *Lease, fn func(context.Context) erro
 	return err
 }
 
+// notRun makes an operation's error match [ErrNotRun].
+func notRun(err error) error {
+	op, ok := err.(*OpError)
+	if !ok {
+		return err
+	}
+	marked := *op // copied because an observer may hold op
+	marked.notRun = true
+	return &marked
+}
+
+// ranError wraps the error of a function that ran. It matches everything that err matches except
+// [ErrNotRun].
+type ranError struct{ err error }
+
+func (e ranError) Error() string { return e.err.Error() }
+
+// Is and As replace Unwrap, which would expose ErrNotRun.
+func (e ranError) Is(target error) bool { return target != ErrNotRun && errors.Is(e.err, target) }
+
+// As delegates to the wrapped error.
+func (e ranError) As(target any) bool { return errors.As(e.err, target) }
+
 // includesLoss reports whether err already contains the lease loss that made the release fail, as it does
 // when a function returns its context's cause.
 func includesLoss(err, released error) bool {

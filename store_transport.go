@@ -430,3 +430,7 @@ func (s storeAdapter) CompleteValues(ctx context.Context, r core.Request, base i
 	values, _ := As[ValueStore](s.Store)
 	return values.CompleteValues(ctx, fromCore(r), base)
 }
+
+func init() {
+	core.AttachSets = func(rejection error, served core.Fingerprints) { rejection.(*RefusedError).served = served }
+}

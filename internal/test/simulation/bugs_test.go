@@ -119,7 +119,7 @@ var bugs = []bug{
 	},
 	{
 		name:    "fail-on-outage-waits-for-the-stage",
-		edits:   []edit{{"acquire_retry.go", "&& !a.settings.failOnOutage", "&& (BUG || !a.settings.failOnOutage)"}},
+		edits:   []edit{{"acquire.go", "&& !a.settings.failOnOutage", "&& (BUG || !a.settings.failOnOutage)"}},
 		symptom: "^stall/FailOnOutage",
 		needs:   []feature{changeSets, changeStraggler},
 		seeds:   []uint64{2, 22, 37, 52, 73},

@@ -1,0 +1,250 @@
+package quorum
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/waiters"
+)
+
+// This file handles a lease that waits for its lock: its place among the Locker's other waiters
+// (internal/engine/waiters), its subscription to changes of the key, and its reports.
+
+// queues reports whether an acquisition joins the local queue and those of the stores. A single
+// attempt does not wait, Force bypasses the queues, and a nested reader must not wait behind a
+// writer.
+func (s *settings) queues() bool { return s.wait != 0 && s.kind != KindForce && !s.nested }
+
+// enqueue adds the lease to its key's local queue and reports whether it may query the stores now.
+// Like listen and prepareToQuery, it requires the caller to hold the driver's lock.
+func (l *Lease) enqueue() (mayQuery bool) {
+	mayQuery = l.backend().waiters.Enqueue((*leaseWaiter)(l))
+	if mayQuery {
+		l.prepareToQuery()
+	}
+	return mayQuery
+}
+
+// prepareToQuery subscribes the lease to its key before its first request, if the key is already
+// watched. Parked leases are not subscribed, so that a release does not wake every waiter.
+func (l *Lease) prepareToQuery() {
+	if l.listening || l.machine.Stage() != core.StageWaiting {
+		return
+	}
+	listens, active := l.backend().waiters.ListenIfWatched((*leaseWaiter)(l))
+	l.listening = listens
+	if !listens {
+		return
+	}
+	if l.backend().waiters.Contended(l.Key()) { // a watch is no evidence, because each acquisition prolongs it
+		l.machine.MarkContended()
+	}
+	for i := range core.MaxMembers {
+		if active.Has(i) {
+			l.machine.Notify(0, i, core.Wake{Kind: core.WakeStarted})
+		}
+	}
+}
+
+// attemptFailed handles a failed acquisition attempt. The lease subscribes to changes of its key
+// and stops querying the stores until it is first in the local queue.
+func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
+	l.pending.forcedOut = l.wasForcedOut(why)
+	if l.pending.forcedOut {
+		why = core.FailureHeld
+	}
+	if l.settings.nested && why == core.FailureHeld {
+		l.machine.Cancel(now, core.EndDecided) // queuing would deadlock: the writer is waiting for this reader's caller
+		return
+	}
+	if set := l.backend().set; why == core.FailureNoQuorum && set.unsuitable(set.votes(l.d, l.machine.Quorum().View)) {
+		l.machine.Cancel(now, core.EndDecided) // waiting cannot help
+		return
+	}
+	l.noteObstruction(now)
+	l.backend().leftovers.Hurry(l.Key(), l.machine.Quorum().Contended())
+	l.reportRejection(why)
+	if l.settings.queues() {
+		label, left := l.holder(now)
+		first, impatient := l.backend().waiters.RecordFailure((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
+		parks := !first && !l.settings.failOnOutage
+		if parks {
+			l.machine.Park(now)
+		}
+		l.pending.idle = parks && l.machine.Idle()
+		if l.pending.idle {
+			l.backend().waiters.ClearOutcome((*leaseWaiter)(l))
+		}
+		for _, o := range impatient {
+			l.afterUnlock(func() { o.Admit(0) })
+		}
+	}
+	l.listen(false)
+}
+
+// reportRejection tells the call that the lease belongs to why an attempt has failed.
+func (l *Lease) reportRejection(why core.Failure) {
+	switch onRejected := l.settings.onRejected; {
+	case onRejected == nil:
+	case why == core.FailureHeld:
+		onRejected(l.votesError(l.settings.op, ErrHeld))
+	case why == core.FailureNoQuorum:
+		err := l.votesError(l.settings.op, ErrNoQuorum)
+		if l.route != nil {
+			dropMismatch(err)
+		}
+		if len(err.reasons) > 0 {
+			onRejected(err)
+		}
+	}
+}
+
+// listen subscribes the lease to changes of its key. holds distinguishes a holder from a waiter.
+func (l *Lease) listen(holds bool) {
+	l.listening = true
+	if active := l.backend().waiters.Listen((*leaseWaiter)(l), holds); active != 0 {
+		l.afterUnlock(func() { l.replay(active) })
+	}
+}
+
+// replay notifies the lease of watches that were established before it listened.
+func (l *Lease) replay(active core.Mask) {
+	for i := range core.MaxMembers {
+		if active.Has(i) {
+			(*leaseWaiter)(l).Notify(i, core.Wake{Kind: core.WakeStarted})
+		}
+	}
+}
+
+// reportHolder reports the current leader to an election candidate.
+func (l *Lease) reportHolder(now clock.Instant) {
+	if onHolder := l.settings.onHolder; onHolder != nil {
+		label, _ := l.holder(now)
+		l.afterUnlock(func() { onHolder(label) })
+	}
+}
+
+// emitWaiting reports an acquisition that is still waiting.
+func (l *Lease) emitWaiting(now clock.Instant, n core.Notice) {
+	e := Event{Kind: EventWaiting, Took: now.Sub(l.started), Err: ErrNoQuorum}
+	if l.failureReason(n) == core.FailureHeld {
+		e.Err = ErrHeld
+	} else if l.settings.observe == nil && n.Failure == core.FailureNoQuorum { // otherwise the goroutine that queries the stores logs the cause
+		l.locker.reports.logOutage(now, l.votesError(l.settings.op, ErrNoQuorum))
+	}
+	e.Label, e.Left = l.holder(now)
+	if e.Label == "" && e.Err == ErrHeld { // another goroutine is querying the stores
+		_, by := l.backend().waiters.LastOutcome((*leaseWaiter)(l))
+		e.Label, e.Left = by.Label, max(by.Until.Sub(now), 0)
+	}
+	e.Place = l.queuePosition()
+	if edit := l.settings.editWaiting; edit != nil {
+		e = edit(e)
+	}
+	l.emit(e)
+}
+
+// holder returns the holder's label and remaining time according to the latest rejections. These
+// may be stale, because a queued waiter polls rarely.
+func (l *Lease) holder(now clock.Instant) (label string, left time.Duration) {
+	for i := range l.backend().set.members {
+		last := l.d.Last(i)
+		if refused := (*RefusedError)(nil); errors.As(last.Err, &refused) && refused.Outcome == OutcomeContended {
+			label, left = refused.Label, max(refused.Left-now.Sub(last.At), 0)
+		}
+	}
+	return label, left
+}
+
+// queuePosition returns the lease's position in the stores' queues, or 0 if unknown. It uses the maximum,
+// because a store that lost its queue reports too early a position.
+func (l *Lease) queuePosition() (position int) {
+	if !l.backend().queues || !l.settings.queues() {
+		return 0
+	}
+	for i := range l.backend().set.members {
+		refused := (*RefusedError)(nil)
+		if errors.As(l.d.Last(i).Err, &refused) && refused.Ticket > 0 {
+			position = max(position, refused.Rank+1)
+		}
+	}
+	return position
+}
+
+// leaseWaiter is a Lease under another type, so that the methods of [waiters.Waiter] do
+// not become part of Lease's API.
+type leaseWaiter Lease
+
+func (w *leaseWaiter) Key() string        { return (*Lease)(w).Key() }
+func (w *leaseWaiter) Digest() string     { return (*Lease)(w).owner().Digest() }
+func (w *leaseWaiter) Shared() bool       { return w.settings.mode == ModeShared }
+func (w *leaseWaiter) FailOnOutage() bool { return w.settings.failOnOutage }
+func (w *leaseWaiter) Timing() waiters.Timing {
+	s := w.settings
+	return waiters.Timing{TTL: s.ttl, CallLimit: s.callLimit, BackoffMin: s.backoffMin, BackoffMax: s.backoffMax}
+}
+
+func (w *leaseWaiter) Admit(delay time.Duration) {
+	w.d.Do(func(now clock.Instant) {
+		(*Lease)(w).prepareToQuery()
+		w.machine.Admit(now, delay)
+	})
+}
+
+func (w *leaseWaiter) EndOutage() {
+	w.d.Do(func(now clock.Instant) { w.machine.EndOutage(now) })
+}
+
+func (w *leaseWaiter) Notify(store int, k core.Wake) {
+	w.d.Do(func(now clock.Instant) { w.machine.Notify(now, store, k) })
+}
+
+// A client that requests a lock again just after releasing it finds no holder, so nothing in the response
+// tells it how rarely the other waiters poll by now. This file passes the hold on to that next lease.
+
+// endedHold describes a release on stores whose waiters get no notifications.
+type endedHold struct {
+	key  string
+	took time.Duration
+	at   clock.Instant
+}
+
+// endedHolds is a ring of the latest releases. It is safe for concurrent use, but find may miss a release.
+type endedHolds struct {
+	added atomic.Uint64
+	ring  [64]atomic.Pointer[endedHold]
+}
+
+func (e *endedHolds) at(n uint64) *atomic.Pointer[endedHold] { return &e.ring[n%uint64(len(e.ring))] }
+
+func (e *endedHolds) add(h *endedHold) { e.at(e.added.Add(1)).Store(h) }
+
+// find returns the latest release of key that other waiters may not have noticed yet, or nil.
+func (e *endedHolds) find(now clock.Instant, key string) *endedHold {
+	const longestPoll = time.Second
+	latest := e.added.Load()
+	for back := range min(latest, uint64(len(e.ring))) {
+		if h := e.at(latest - back).Load(); h != nil && h.key == key && now.Sub(h.at) < longestPoll {
+			return h
+		}
+	}
+	return nil
+}
+
+// noteEndedHold records the release of the lease. The caller holds the driver's lock.
+func (l *Lease) noteEndedHold(now clock.Instant) {
+	if b := l.backend(); slices.ContainsFunc(b.set.members, missesNotifications) {
+		b.endedHolds.add(&endedHold{l.Key(), now.Sub(l.started), now})
+	}
+}
+
+// followEndedHold tells a new lease about a hold of its key that has just ended.
+func (l *Lease) followEndedHold(now clock.Instant) {
+	if h := l.backend().endedHolds.find(now, l.Key()); h != nil {
+		l.machine.FollowHold(h.took)
+	}
+}
