@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
@@ -11,41 +12,199 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
-// acquireFailed completes a failed acquisition.
+// This file decides why an acquisition has failed. The state machine (internal/core) judges the votes
+// of one attempt, and Lease.diagnose adds what only the Locker knows. The result is a failure. The retry
+// loops act on that value, and failure.build turns it into the caller's error.
+
+// reason is what has kept an attempt from getting its lock.
+type reason uint8
+
+const (
+	reasonNone         reason = iota // the request was invalid, or ended before it had a result
+	reasonHeld                       // another owner holds the lock
+	reasonNoQuorum                   // too few stores are available
+	reasonLeftovers                  // stores still have votes that this Locker has released
+	reasonStageUnknown               // too few stores agree on the stage of a membership change
+	reasonMismatch                   // the stores serve another set, or clients another number of slots
+	reasonExpired                    // the attempt took longer than the TTL
+	reasonNotHeld                    // Resume found that the lease has ended
+	reasonLost                       // a call lost a lease before it could deliver it
+)
+
+// reasonErrors describes the reasons to the caller. A loss always comes with an error of its own.
+var reasonErrors = map[reason][]error{
+	reasonHeld:         {ErrHeld},
+	reasonNoQuorum:     {ErrNoQuorum},
+	reasonLeftovers:    {errLeftovers},
+	reasonStageUnknown: {ErrNoQuorum, errStageUnknown},
+	reasonMismatch:     {ErrMismatch},
+	reasonExpired:      {ErrExpired},
+	reasonNotHeld:      {ErrNotHeld},
+}
+
+// failure says why an attempt has failed. A nil *failure means success. The result of build is
+// immutable, because observers and other waiters share it; methods that revise it return a copy.
+type failure struct {
+	reason     reason
+	specific   []error // if set, it describes the reason instead of reasonErrors
+	unsuitable bool    // too few servers meet the requirements, which waiting cannot change
+	ends       []error // what has ended the wait: Wait, the context or Close
+	report     OpError // the operation, the key and the votes; build adds the reasons
+}
+
+// build completes f with the caller's error.
+func (f failure) build() *failure {
+	description := f.specific
+	if description == nil {
+		description = reasonErrors[f.reason]
+	}
+	if f.unsuitable {
+		description = append(slices.Clone(description), errUnsuitable)
+	}
+	f.report.reasons = slices.Concat(description, f.ends)
+	return &f
+}
+
+// newFailure returns a failure without votes.
+func (b *backend) newFailure(op, key string, why reason, specific ...error) *failure {
+	return failure{reason: why, specific: specific, report: *b.opError(op, key)}.build()
+}
+
+// readFailure classifies the result of an inspection or an access to a value, which a call repeats
+// like an acquisition.
+func readFailure(err error) *failure {
+	if err == nil {
+		return nil
+	}
+	e, ok := err.(*OpError)
+	if !ok {
+		e = &OpError{reasons: []error{err}}
+	}
+	f := failure{specific: e.reasons, report: *e}
+	switch {
+	case errors.Is(e, ErrNoQuorum):
+		f.reason = reasonNoQuorum
+	case errors.As(e, new(*LostError)): // a store may return the cause of its context
+		f.reason = reasonLost
+	case errors.Is(e, ErrLost): // a later holder has accessed the value
+		f.reason = reasonExpired
+	case errors.Is(e, ErrMismatch):
+		f.reason = reasonMismatch
+	}
+	return f.build()
+}
+
+// err returns the caller's error, or nil if f is nil.
+func (f *failure) err() error {
+	if f == nil {
+		return nil
+	}
+	return &f.report
+}
+
+// IsHeld reports whether f, which may be nil, is contention.
+func (f *failure) IsHeld() bool { return f != nil && f.reason == reasonHeld }
+
+// isOutage reports whether f, which may be nil, is a kind of [ErrNoQuorum].
+func (f *failure) isOutage() bool {
+	return f != nil && (f.reason == reasonNoQuorum || f.reason == reasonLeftovers || f.reason == reasonStageUnknown)
+}
+
+// causes returns the errors that f has received from elsewhere, such as the context and the stores.
+func (f *failure) causes() []error {
+	return slices.Concat(f.specific, f.ends, voteErrors(f.report.Votes))
+}
+
+func (f *failure) hasCause(target error) bool { return errors.Is(errors.Join(f.causes()...), target) }
+
+// timedOut reports whether some store did not respond in time.
+func (f *failure) timedOut() bool { return slices.ContainsFunc(f.causes(), isTimeout) }
+
+// replacedBy returns another failure with the same votes.
+func (f *failure) replacedBy(why reason, specific ...error) *failure {
+	return failure{reason: why, specific: specific, report: f.report}.build()
+}
+
+// endedBy returns the failure of a wait that cause has ended.
+func (f *failure) endedBy(cause error) *failure {
+	if f.hasCause(cause) {
+		return f
+	}
+	ended := *f
+	ended.ends = append(slices.Clone(f.ends), cause)
+	return ended.build()
+}
+
+// withoutDeadline removes the end of a step's own time limit.
+func (f failure) withoutDeadline() *failure {
+	isDeadline := func(err error) bool { return errors.Is(err, context.DeadlineExceeded) }
+	f.specific = slices.DeleteFunc(slices.Clone(f.specific), isDeadline)
+	f.ends = slices.DeleteFunc(slices.Clone(f.ends), isDeadline)
+	return f.build()
+}
+
+// mayBeOtherStage reports whether stores at another stage of a membership change could explain f. Until
+// the stage has been read, they show neither a configuration error nor an outage.
+func (f *failure) mayBeOtherStage() bool {
+	return f.reason == reasonMismatch || (f.reason == reasonNoQuorum && hasOutcome(f.report.Votes, OutcomeMismatch))
+}
+
+// atStage is [stageReading.explain] for an acquisition.
+func (f failure) atStage(r stageReading) *failure {
+	switch r.verdict {
+	case stageClosed:
+		return f.replacedBy(reasonNone, ErrClosed)
+	case stageUnknown:
+		return f.replacedBy(reasonStageUnknown)
+	case stageUnread:
+		if f.mayBeOtherStage() {
+			f.reason = reasonNone
+		}
+		return f.build().endedBy(r.ended)
+	}
+	return &f
+}
+
+// acquireFailed completes a failed lease, and decides whether its acquisition tries another one.
 func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	l.leaveAcquireLimit()
-	failure := l.acquireError(now, n)
-	l.cause, l.pending.failure = failure, failure
-	p := l.pending
-	p.undecided = n.End == core.EndWaitLimit && l.failureReason(n) == core.FailureNone
-	mayRepeat := p.mayRepeat && n.End == core.EndDecided
-	if held := len(failure.reasons) > 0 && failure.reasons[0] == ErrHeld; held && n.End == core.EndDecided {
+	p, b := l.pending, l.backend()
+	why := l.latestFailure(n)
+	f := l.diagnose(now, n, why)
+	l.cause = f.err()
+	p.failure = f
+	p.undecided = n.End == core.EndWaitLimit && why == core.FailureNone
+	if f.IsHeld() && n.End == core.EndDecided {
 		p.blocked = l.singleAttemptBlockage()
-		l.backend().leftovers.Hurry(l.Key(), l.machine.Quorum().Contended())
-	} else if held {
-		l.excuseWaiter(now, failure, n.End)
+		b.leftovers.Hurry(l.Key(), l.machine.Quorum().Contended())
 	}
+	mayRepeat := p.mayRepeat && n.End == core.EndDecided
 	switch {
 	case n.End == core.EndMoved:
-		p.retry, p.interruption = retryMoved, l.opError(l.settings.op, ErrMismatch)
-	case mayRepeat && n.Failure == core.FailureNoQuorum && l.backend().quarantineMayEnd(failure.Votes):
+		p.retry = retryMoved
+		p.interrupted = b.newFailure(l.settings.op, l.Key(), reasonMismatch)
+	case mayRepeat && n.Failure == core.FailureNoQuorum && b.quarantineMayEnd(f.report.Votes):
 		p.retry = retryRecovered
 	case p.blocked.own != 0:
-		p.retry, p.failed = retryReleased, l
-	case l.mayHaveMissedMove(n, failure):
-		p.retry, p.interruption = retryMoved, failure
+		p.retry = retryReleased
+		p.failed = l
+	case l.mayHaveMissedMove(n, f):
+		p.retry = retryMoved
+		p.interrupted = f
 	default:
-		l.emitFailure(now, failure)
+		l.emitFailure(now, f.err())
 	}
 	if p.retry == retryMoved {
-		p.failed, p.place = l, l.machine.QueuePosition()
+		p.failed = l
+		p.place = l.machine.QueuePosition()
+		p.interruption = p.interrupted.err()
 	}
-	close(l.pending.decided)
+	close(p.decided)
 }
 
 // mayHaveMissedMove reports whether the acquisition may have failed only because the stores have
 // reached a stage of a membership change that the Locker has not noticed.
-func (l *Lease) mayHaveMissedMove(n core.Notice, failure *OpError) bool {
+func (l *Lease) mayHaveMissedMove(n core.Notice, f *failure) bool {
 	if l.route == nil {
 		return false
 	}
@@ -53,7 +212,7 @@ func (l *Lease) mayHaveMissedMove(n core.Notice, failure *OpError) bool {
 	case core.EndDecided:
 		return n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch
 	case core.EndWaitLimit:
-		return anyStoreMismatched(failure) && !errors.Is(failure, ErrHeld)
+		return hasOutcome(f.report.Votes, OutcomeMismatch) && !f.IsHeld()
 	}
 	return false
 }
@@ -68,53 +227,85 @@ func (l *Lease) reportFailure(err error) {
 	l.d.Do(func(now clock.Instant) { l.emitFailure(now, err) })
 }
 
-// acquireError returns the error of an Acquire that failed.
-func (l *Lease) acquireError(now clock.Instant, n core.Notice) *OpError {
-	e := l.votesError(l.settings.op, ErrNoQuorum)
-	switch l.failureReason(n) {
+// diagnose decides why the lease has failed, and thus between ErrHeld and ErrNoQuorum. why is the result
+// of latestFailure.
+func (l *Lease) diagnose(now clock.Instant, n core.Notice, why core.Failure) *failure {
+	f := failure{reason: reasonNoQuorum, report: l.finalReport(now)}
+	switch why {
 	case core.FailureHeld:
-		e.reasons[0] = ErrHeld
+		f.reason = reasonHeld
 		if l.machine.Quorum().Phase() == core.PhaseLost {
-			e.reasons[0] = ErrNotHeld // a failed Resume
+			f.reason = reasonNotHeld
 		}
 	case core.FailureMismatch:
-		e.reasons[0] = ErrMismatch
+		f.reason = reasonMismatch
 	case core.FailureExpired:
-		e.reasons[0] = ErrExpired
+		f.reason = reasonExpired
 	case core.FailureNoQuorum:
-		if l.backend().set.unsuitable(e.Votes) {
-			e.reasons = append(e.reasons, errUnsuitable)
-		}
-	}
-	decided := n.End == core.EndDecided && n.Failure != core.FailureExpired
-	for i := range e.Votes {
-		if v := &e.Votes[i]; decided && errors.Is(v.Err, fanout.ErrPending) && len(v.Votes) == 0 {
-			v.Err = fanout.ErrAbandoned
-		}
+		f.unsuitable = l.backend().set.unsuitable(f.report.Votes)
 	}
 	switch n.End {
-	case core.EndWaitLimit:
-		e.reasons = append(e.reasons, fmt.Errorf("gave up after waiting %s: %w", display.WithUnitHint(l.settings.wait), context.DeadlineExceeded))
-	case core.EndCancelled:
-		// During a change, another waiter's failure may have been a rejection by stores at a later stage.
-		outage := l.failureReason(n) == core.FailureNoQuorum && (l.route == nil || n.Failure == core.FailureNoQuorum)
-		e.interrupted(l.pending.ended, outage)
-		if l.route != nil {
-			dropMismatch(e)
+	case core.EndDecided:
+		if n.Failure != core.FailureExpired {
+			abandonPending(f.report.Votes)
 		}
+		return f.build()
 	case core.EndClosed:
-		e.reasons = []error{ErrClosed}
+		return f.replacedBy(reasonNone, ErrClosed)
+	case core.EndWaitLimit:
+		f.ends = []error{fmt.Errorf("gave up after waiting %s: %w", display.WithUnitHint(l.settings.wait), context.DeadlineExceeded)}
+	case core.EndCancelled:
+		f.ends = []error{l.pending.ended}
+		// A response that the caller did not wait for does not show an outage. During a change, neither
+		// does another waiter's failure, which may have been a rejection by stores at a later stage.
+		changing := l.route != nil
+		sawOutage := why == core.FailureNoQuorum && (!changing || n.Failure == core.FailureNoQuorum)
+		if (f.reason == reasonNoQuorum && !sawOutage) || (changing && f.mayBeOtherStage()) {
+			f.reason = reasonNone
+		}
 	}
-	if l.settings.wait != 0 {
-		e.holding = heldKeys(l.values)
+	if f.reason == reasonHeld {
+		switch o := l.finalObstruction(now); {
+		case o.stores == 0 || now > o.until: // the votes are those of another owner
+		case n.End == core.EndCancelled && !o.failed: // a cancellation is not an outage
+			f.reason = reasonNone
+		default:
+			return l.backend().blameLeftovers(f, o.stores)
+		}
 	}
-	e.Took, e.Tries = now.Sub(l.started), int(l.machine.Quorum().Attempt())
+	return f.build()
+}
+
+// report returns the lease's operation, key and votes.
+func (l *Lease) report() OpError {
+	e := *l.backend().opError(l.settings.op, l.Key())
+	e.Votes = l.backend().set.votes(l.d, l.machine.Quorum().View)
 	return e
 }
 
-// failureReason returns why an acquisition's attempts failed. A waiter that made no attempt, or
+// finalReport is report for a lease that makes no further attempt.
+func (l *Lease) finalReport(now clock.Instant) OpError {
+	e := l.report()
+	e.Took = now.Sub(l.started)
+	e.Tries = int(l.machine.Quorum().Attempt())
+	if l.settings.wait != 0 {
+		e.holding = heldKeys(l.values)
+	}
+	return e
+}
+
+// abandonPending marks the responses that the decision did not need.
+func abandonPending(votes []Vote) {
+	for i, v := range votes {
+		if errors.Is(v.Err, fanout.ErrPending) && len(v.Votes) == 0 {
+			votes[i].Err = fanout.ErrAbandoned
+		}
+	}
+}
+
+// latestFailure returns why an acquisition's attempts failed. A waiter that made no attempt, or
 // none since it was parked, uses the outcome of the local waiter ahead of it.
-func (l *Lease) failureReason(n core.Notice) core.Failure {
+func (l *Lease) latestFailure(n core.Notice) core.Failure {
 	if l.wasForcedOut(n.Failure) {
 		return core.FailureHeld
 	}

@@ -130,35 +130,30 @@ func (l *Lease) noteObstruction(now clock.Instant) {
 	l.pending.obstruction = obstruction{blocked.own, blocked.own&failed != 0, now.Add(removalRoundTrips*roundTrip + removalSlack)}
 }
 
-// excuseWaiter corrects the ErrHeld of a wait that has ended during an obstruction or just after it.
-func (l *Lease) excuseWaiter(now clock.Instant, e *OpError, end core.End) {
+// finalObstruction returns the latest obstruction of a wait that has ended.
+func (l *Lease) finalObstruction(now clock.Instant) obstruction {
 	if !l.pending.obstruction.failed { // without a fault, only a rollback that is still pending counts
 		l.pending.obstruction = obstruction{}
 	}
 	l.noteObstruction(now)
-	switch o := l.pending.obstruction; {
-	case o.stores == 0 || now > o.until:
-	case end == core.EndCancelled && !o.failed: // a cancellation is not an outage
-		e.reasons = e.reasons[1:]
-	default:
-		l.backend().blameLeftovers(e, o.stores)
-	}
+	return l.pending.obstruction
 }
 
 // blameLeftovers turns a rejection into an outage of the stores that have not acknowledged a release.
-func (b *backend) blameLeftovers(e *OpError, stores core.Mask) {
-	e.reasons[0], e.Votes = errLeftovers, slices.Clone(e.Votes)
-	for i := range e.Votes {
-		if !stores.Has(i) {
-			continue
+func (b *backend) blameLeftovers(f failure, stores core.Mask) *failure {
+	f.reason = reasonLeftovers
+	f.report.Votes = slices.Clone(f.report.Votes)
+	for i, v := range f.report.Votes {
+		if stores.Has(i) {
+			cause := cmp.Or(b.leftovers.Err(i), fanout.ErrPending)
+			f.report.Votes[i] = Vote{Store: v.Store, Outcome: OutcomeUnknown, Err: fmt.Errorf("release: %w", cause)}
 		}
-		cause := cmp.Or(b.leftovers.Err(i), fanout.ErrPending)
-		e.Votes[i] = Vote{Store: e.Votes[i].Store, Outcome: OutcomeUnknown, Err: fmt.Errorf("release: %w", cause)}
 	}
+	return f.build()
 }
 
 // awaitReleases waits until a single attempt that has met the Locker's own votes is worth repeating. If it
-// returns false, it has set the error of the call.
+// returns false, it has set the failure of the call.
 //
 // Only the releases that had begun by the first rejection count, so later calls cannot starve this one.
 // The first retry needs only a quorum without such votes, because a slow minority must not delay it.
@@ -186,16 +181,15 @@ func (a *acquisition) awaitReleases() bool {
 		a.pending.blocked.own = remaining
 		return true
 	}
-	a.err = withReasons(a.err, func(e *OpError) {
-		e.Took = a.settings.clock.Now().Sub(a.begin)
-		switch {
-		case a.ctx.Err() != nil:
-			e.reasons = []error{a.ctx.Err()}
-		case a.locker.isClosed():
-			e.reasons = []error{ErrClosed}
-		default:
-			b.blameLeftovers(e, remaining)
-		}
-	})
+	f := *a.failure
+	f.report.Took = a.settings.clock.Now().Sub(a.begin)
+	switch {
+	case a.ctx.Err() != nil:
+		a.failure = f.replacedBy(reasonNone, a.ctx.Err())
+	case a.locker.isClosed():
+		a.failure = f.replacedBy(reasonNone, ErrClosed)
+	default:
+		a.failure = b.blameLeftovers(f, remaining)
+	}
 	return false
 }

@@ -91,14 +91,11 @@ func (l *Lease) reportRejection(why core.Failure) {
 	switch onRejected := l.settings.onRejected; {
 	case onRejected == nil:
 	case why == core.FailureHeld:
-		onRejected(l.votesError(l.settings.op, ErrHeld))
+		onRejected(failure{reason: reasonHeld, report: l.report()}.build())
 	case why == core.FailureNoQuorum:
-		err := l.votesError(l.settings.op, ErrNoQuorum)
-		if l.route != nil {
-			dropMismatch(err)
-		}
-		if len(err.reasons) > 0 {
-			onRejected(err)
+		f := failure{reason: reasonNoQuorum, report: l.report()}.build()
+		if l.route == nil || !f.mayBeOtherStage() {
+			onRejected(f)
 		}
 	}
 }
@@ -131,7 +128,7 @@ func (l *Lease) reportHolder(now clock.Instant) {
 // emitWaiting reports an acquisition that is still waiting.
 func (l *Lease) emitWaiting(now clock.Instant, n core.Notice) {
 	e := Event{Kind: EventWaiting, Took: now.Sub(l.started), Err: ErrNoQuorum}
-	if l.failureReason(n) == core.FailureHeld {
+	if l.latestFailure(n) == core.FailureHeld {
 		e.Err = ErrHeld
 	} else if l.settings.observe == nil && n.Failure == core.FailureNoQuorum { // otherwise the goroutine that queries the stores logs the cause
 		l.locker.reports.logOutage(now, l.votesError(l.settings.op, ErrNoQuorum))

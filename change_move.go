@@ -27,13 +27,19 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 	if l.backend() == nil {
 		return op(nil)
 	}
+	stage, err := l.followStages(ctx, op)
+	return stage.explain(err)
+}
+
+// followStages is the loop of onCurrentSet. It returns the last reading, if any, and the last error of op.
+func (l *Locker) followStages(ctx context.Context, op func(*backend) error) (stageReading, error) {
 	repeated := false
 	for {
 		moves := l.moves.Load()
 		err := op(l.backend())
 		change := l.change.Load()
 		if change == nil || !mayShowNewStage(err) {
-			return err
+			return stageReading{}, err
 		}
 		stage := l.readStage(ctx, change, moves)
 		switch {
@@ -42,7 +48,8 @@ func (l *Locker) onCurrentSet(ctx context.Context, op func(*backend) error) erro
 		case !repeated && stage.mayHaveReturned(err):
 			repeated = true
 		default:
-			return stage.explain(err)
+			stage.verdict = stage.judge(err)
+			return stage, err
 		}
 	}
 }
@@ -59,7 +66,18 @@ type stageReading struct {
 	moved     bool          // the Locker has moved to another set since the operation began
 	closed    bool
 	ended     error // of the operation's context
+	verdict   stageVerdict
 }
+
+// stageVerdict says what a reading means for a failed operation that is not repeated.
+type stageVerdict uint8
+
+const (
+	stageIrrelevant stageVerdict = iota // an ordinary outage, or a real configuration error
+	stageClosed                         // Close has kept the Locker from following the change
+	stageUnread                         // the operation's context was done first
+	stageUnknown                        // too few stores agree on the stage, which is an outage
+)
 
 // readStage reads the stage from the stores, unless the Locker has already moved. moves is the
 // number of moves when the operation began.
@@ -83,36 +101,43 @@ func (r stageReading) mayHaveReturned(err error) bool {
 	return r.found.Status == core.StatusServed && mismatched(err)
 }
 
-// explain returns the final error of an operation that failed with err and is not repeated.
-func (r stageReading) explain(err error) error {
+func (r stageReading) judge(err error) stageVerdict {
 	switch {
 	case !r.moved && r.closed && mismatched(err):
-		return withReasons(err, func(e *OpError) { e.reasons = []error{ErrClosed} })
+		return stageClosed
 	case !r.moved && !r.following:
-		return err
+		return stageIrrelevant
 	case r.ended != nil:
-		return withEndCause(withReasons(err, dropMismatch), r.ended)
+		return stageUnread
 	case !errors.Is(err, ErrMismatch) || r.found.Status == core.StatusMismatch:
-		return err // an ordinary outage, or a real configuration error
+		return stageIrrelevant
 	}
-	return withReasons(err, func(e *OpError) {
-		lacksQuorum := e.Op != "check" || granted(e.Votes) < e.Need // Check also reports a single store
-		if len(e.Votes) > 0 && lacksQuorum {
-			e.reasons = []error{ErrNoQuorum, errStageUnknown}
-		}
-	})
+	if e, ok := err.(*OpError); ok && len(e.Votes) > 0 && !e.hasQuorum {
+		return stageUnknown
+	}
+	return stageIrrelevant
+}
+
+// explain returns the final error of an operation that ended with err.
+func (r stageReading) explain(err error) error {
+	switch r.verdict {
+	case stageClosed:
+		return withReasons(err, func(e *OpError) { e.reasons = []error{ErrClosed} })
+	case stageUnknown:
+		return withReasons(err, func(e *OpError) { e.reasons = []error{ErrNoQuorum, errStageUnknown} })
+	case stageUnread:
+		return withEndCause(withReasons(err, dropMismatch), r.ended)
+	}
+	return err
 }
 
 // errStageUnknown explains a rejection that is an outage and not a configuration error.
 var errStageUnknown = errors.New("too few stores agree on the stage of the membership change; check the connections to the old and the new stores")
 
 // mismatched reports whether err, or the response of any store in it, rejects the set.
-func mismatched(err error) bool { return errors.Is(err, ErrMismatch) || anyStoreMismatched(err) }
-
-// anyStoreMismatched reports whether any store rejected the set, even if err reports an outage.
-func anyStoreMismatched(err error) bool {
+func mismatched(err error) bool {
 	var e *OpError
-	return errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch)
+	return errors.Is(err, ErrMismatch) || (errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch))
 }
 
 // dropMismatch removes the reasons that come from stores at another stage. Until the stage has been

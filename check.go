@@ -42,6 +42,7 @@ func (b *backend) check(ctx context.Context) error {
 	votes := b.checkVotes(ctx)
 	e := b.opError("check", "")
 	e.Votes = votes
+	e.hasQuorum = granted(votes) >= e.Need
 	if hasOutcome(votes, OutcomeMismatch) {
 		e.reasons = append(e.reasons, ErrMismatch)
 	}

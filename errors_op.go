@@ -19,15 +19,16 @@ import (
 // OpError describes a failed operation. It wraps a sentinel error such as [ErrHeld], the context's
 // error if that ended the wait, and the errors of the stores' client libraries.
 type OpError struct {
-	Op      string // "acquire", "acquire all", "slots", "force", "resume", "marshal", "promote", "demote", "extend", "release", "inspect", "init", "used", "forgotten", "check", "change", "once", "ticks", "read value", "set value" or "close"
-	Key     string // empty if the operation concerns no key
-	Need    int    // size of the smallest quorum
-	Votes   []Vote // one per store; empty if none was contacted; for Change, only unresponsive stores
-	Tries   int    // attempts made
-	Took    time.Duration
-	reasons []error  // the sentinel first
-	holding []string // the keys that the caller held while it waited
-	notRun  bool     // Do did not call its function
+	Op        string // "acquire", "acquire all", "slots", "force", "resume", "marshal", "promote", "demote", "extend", "release", "inspect", "init", "used", "forgotten", "check", "change", "once", "ticks", "read value", "set value" or "close"
+	Key       string // empty if the operation concerns no key
+	Need      int    // size of the smallest quorum
+	Votes     []Vote // one per store; empty if none was contacted; for Change, only unresponsive stores
+	Tries     int    // attempts made
+	Took      time.Duration
+	reasons   []error  // the sentinel first
+	holding   []string // the keys that the caller held while it waited
+	notRun    bool     // Do did not call its function
+	hasQuorum bool     // enough stores vote, but Check also reports a single store
 	// oldSet and newSet each need a quorum during a membership change. Otherwise they are nil.
 	oldSet, newSet *topology.Set
 }
@@ -213,13 +214,6 @@ func withEndCause(err, why error) error {
 		return err
 	}
 	return withReasons(err, func(e *OpError) { e.reasons = append(e.reasons, why) })
-}
-
-// withoutDeadline removes the end of a step's own time limit from err.
-func withoutDeadline(err error) error {
-	return withReasons(err, func(e *OpError) {
-		e.reasons = slices.DeleteFunc(e.reasons, func(reason error) bool { return errors.Is(reason, context.DeadlineExceeded) })
-	})
 }
 
 // withReasons returns a copy of an [*OpError] to which edit has been applied, and any other error

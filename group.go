@@ -75,9 +75,13 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 			if n := len(g.leases); n > 0 { // the events and the error of the wait name the earlier keys
 				ctx = context.WithValue(ctx, leaseKey{}, g.leases[n-1])
 			}
-			return c.acquire(ctx, key, wait)
+			lease, f := c.acquire(ctx, key, wait)
+			return lease, f.err()
 		},
-		Try:     func(ctx context.Context, key string) (*Lease, error) { return c.acquire(ctx, key, try) },
+		Try: func(ctx context.Context, key string) (*Lease, error) {
+			lease, f := c.acquire(ctx, key, try)
+			return lease, f.err()
+		},
 		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
 		Add:     g.add, NoWait: wait.wait == 0,
 	}.Acquire(waiting, keys)
