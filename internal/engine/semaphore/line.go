@@ -1,0 +1,291 @@
+package semaphore
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// This file makes the traffic of a semaphore independent of the number of goroutines that wait for
+// it. It does not affect safety, because every caller verifies a count lock of its own before it
+// receives a slot.
+
+// CountLock is a lease on the count lock. The zero value has no time remaining.
+type CountLock interface{ Remaining() time.Duration }
+
+// Failure says why a call has no slot. The zero value means that the reason is unknown, and is not held.
+type Failure interface{ IsHeld() bool }
+
+// Lines holds the lines of a Locker. A line exists only while it has calls. The zero value is ready to use.
+type Lines[L CountLock, F Failure] struct {
+	mu  sync.Mutex
+	all map[LineID]*line[L, F]
+}
+
+// LineID includes the number of slots, so that a call with another number is rejected immediately.
+// It also includes the settings with which a call must not wait behind others, because it would fail
+// or succeed sooner than they do.
+type LineID struct {
+	Key          string
+	Slots        int
+	CallLimit    time.Duration
+	FailOnOutage bool
+}
+
+// line holds the calls of one Locker that wait for one semaphore. Only the active calls contact
+// the stores. The others are parked, and share one count lock.
+//
+// The number of active calls follows the turnover of the slots. It rises by one whenever a call gets
+// a slot or a local holder gives one up, and falls to one while waiting has no result.
+type line[L CountLock, F Failure] struct {
+	id    LineID
+	calls int // guarded by Lines.mu
+
+	mu     sync.Mutex
+	active int
+	limit  int            // of active, from 1 to most
+	most   int            // one call for each slot, and one that prepares for the next release
+	parked []*Place[L, F] // oldest first
+	joined int            // the number of calls so far
+	last   F              // why the latest pass or request failed, unless it is outdated
+
+	meanHold atomic.Int64 // a time.Duration; see SlotEnded
+
+	verified  []L  // count locks that have been verified; some may have ended
+	count     L    // the count lock of the parked calls
+	acquiring bool // a call is acquiring count
+}
+
+// Place is a call's place in its line. Only Reason and SetReason may be called by other goroutines.
+type Place[L CountLock, F Failure] struct {
+	line     *line[L, F]
+	arrival  int
+	admitted chan struct{}
+}
+
+// Arrival describes a call that joins a line.
+type Arrival struct {
+	Wait     time.Duration // negative if it is unlimited
+	Deadline time.Time     // of its context, or zero
+	Nested   bool          // the caller already holds a slot
+}
+
+// isUrgent reports whether the call cannot wait for the next pass of another call. It then makes its
+// own if the line has room.
+func (a Arrival) isUrgent() bool {
+	const soon = 2 * slotWait
+	endsSoon := !a.Deadline.IsZero() && time.Until(a.Deadline) < soon
+	waitsBriefly := a.Wait > 0 && a.Wait < soon
+	return endsSoon || waitsBriefly
+}
+
+// Join adds a call to its line, as active or parked. A single attempt does not wait, and a caller
+// that already holds a slot must not wait behind calls that need it, so each gets a private line.
+func (ls *Lines[L, F]) Join(id LineID, a Arrival) *Place[L, F] {
+	private := a.Wait == 0 || a.Nested
+	ls.mu.Lock()
+	l := ls.all[id]
+	if l == nil || private {
+		l = &line[L, F]{id: id, limit: id.Slots + 1, most: id.Slots + 1}
+	}
+	if !private {
+		if ls.all == nil {
+			ls.all = map[LineID]*line[L, F]{}
+		}
+		ls.all[id] = l
+	}
+	l.calls++
+	ls.mu.Unlock()
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.joined++
+	p := &Place[L, F]{line: l, arrival: l.joined}
+	if l.active < l.limit || (a.isUrgent() && l.active < l.most) {
+		l.active++
+	} else {
+		l.park(p)
+	}
+	return p
+}
+
+// Leave removes a call from its line, and returns the shared count lock if no call needs it anymore.
+func (ls *Lines[L, F]) Leave(p *Place[L, F]) L {
+	l := p.line
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.Index(l.parked, p); i >= 0 {
+		l.parked = slices.Delete(l.parked, i, i+1)
+	} else {
+		l.active--
+		l.setLimit(l.limit)
+	}
+	l.calls--
+	if l.calls > 0 {
+		var none L
+		return none
+	}
+	if ls.all[l.id] == l {
+		delete(ls.all, l.id)
+	}
+	return l.count
+}
+
+// SlotEnded lets another call look for the slot that a local holder has released or lost. p is the place
+// that the holder had. The line keeps meanHold for calls that know no holds themselves.
+func (ls *Lines[L, F]) SlotEnded(p *Place[L, F], meanHold time.Duration) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l := ls.all[p.line.id]; l != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.meanHold.Store(int64(meanHold))
+		l.setLimit(max(l.limit, l.active) + 1)
+	}
+}
+
+// park inserts a call in the order of arrival, so that later calls cannot starve it. Like setLimit,
+// it requires the caller to hold l.mu.
+func (l *line[L, F]) park(p *Place[L, F]) {
+	i, _ := slices.BinarySearchFunc(l.parked, p, func(a, b *Place[L, F]) int { return cmp.Compare(a.arrival, b.arrival) })
+	p.admitted = make(chan struct{})
+	l.parked = slices.Insert(l.parked, i, p)
+}
+
+// setLimit sets the limit of active calls, and admits parked calls up to it.
+func (l *line[L, F]) setLimit(limit int) {
+	l.limit = min(max(limit, 1), l.most)
+	for l.active < l.limit && len(l.parked) > 0 {
+		l.active++
+		close(l.parked[0].admitted)
+		l.parked = slices.Delete(l.parked, 0, 1)
+	}
+}
+
+// MeanHold returns the argument of the line's latest SlotEnded, or 0.
+func (p *Place[L, F]) MeanHold() time.Duration { return time.Duration(p.line.meanHold.Load()) }
+
+// Admitted returns a channel that is closed when the line admits a parked call. It returns nil if the
+// call has not been parked since it joined or called Activate.
+func (p *Place[L, F]) Admitted() <-chan struct{} { return p.admitted }
+
+// Activate ends the wait of a parked call, even if the line has not admitted it.
+func (p *Place[L, F]) Activate() {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.Index(l.parked, p); i >= 0 {
+		l.parked = slices.Delete(l.parked, i, i+1)
+		l.active++
+	}
+	p.admitted = nil
+}
+
+// AdmitAll admits the line's parked calls regardless of the limit.
+func (p *Place[L, F]) AdmitAll() {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, other := range l.parked {
+		close(other.admitted)
+	}
+	l.active += len(l.parked)
+	l.parked = nil
+}
+
+// Reason returns why the line's active calls are waiting. It may be zero.
+func (p *Place[L, F]) Reason() F {
+	p.line.mu.Lock()
+	defer p.line.mu.Unlock()
+	return p.line.last
+}
+
+// SetReason records why a request of the call has failed.
+func (p *Place[L, F]) SetReason(why F) {
+	p.line.mu.Lock()
+	defer p.line.mu.Unlock()
+	p.line.last = why
+}
+
+// Finished records a pass that has ended the call. The next call may get its result as quickly.
+func (p *Place[L, F]) Finished() {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.last.IsHeld() {
+		var unknown F
+		l.last = unknown
+	}
+	l.setLimit(l.limit + 1)
+}
+
+// Failed records a pass after which the call keeps waiting. waited means that it has waited for a slot
+// since its previous pass. If too many calls are active, Failed parks the call and returns true.
+func (p *Place[L, F]) Failed(why F, waited bool) (parked bool) {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.last = why
+	if waited {
+		l.setLimit(min(l.limit, l.active) - 1)
+	}
+	if l.active <= l.limit {
+		return false
+	}
+	l.active--
+	l.park(p)
+	return true
+}
+
+// ShareCount calls acquire if the parked calls lack a count lock, so that the count stays visible while
+// active calls come and go. It does so only while a verified count lock is held, because a wrong count
+// would disturb other clients. The caller must release the result, unless it is zero.
+func (p *Place[L, F]) ShareCount(acquire func() L) (replaced L) {
+	l := p.line
+	l.mu.Lock()
+	lacksCount := len(l.parked) > 0 && !l.acquiring && l.count.Remaining() == 0
+	if !lacksCount || !l.isVerified() {
+		l.mu.Unlock()
+		return replaced
+	}
+	l.acquiring = true
+	l.mu.Unlock()
+	count := acquire()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.acquiring = false
+	replaced = l.count
+	l.count = count
+	return replaced
+}
+
+// isVerified reports whether a verified count lock is held. The caller holds l.mu.
+func (l *line[L, F]) isVerified() bool {
+	return slices.ContainsFunc(l.verified, func(count L) bool { return count.Remaining() > 0 })
+}
+
+// CountVerified records that no client with another count can use a slot while count is held.
+func (p *Place[L, F]) CountVerified(count L) {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.verified = slices.DeleteFunc(l.verified, func(earlier L) bool { return earlier.Remaining() == 0 })
+	l.verified = append(l.verified, count)
+}
+
+// CountRejected records a mismatch. It returns the count lock of the parked calls, if any, which the
+// caller must release because the other client is waiting for that.
+func (p *Place[L, F]) CountRejected() L {
+	l := p.line
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var none L
+	withdrawn := l.count
+	l.count = none
+	l.verified = nil
+	return withdrawn
+}
