@@ -185,7 +185,7 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 		p.interrupted = b.newFailure(l.settings.op, l.Key(), reasonMismatch)
 	case mayRepeat && n.Failure == core.FailureNoQuorum && b.quarantineMayEnd(f.report.Votes):
 		p.retry = retryRecovered
-	case p.blocked.own != 0:
+	case p.blocked.Own != 0:
 		p.retry = retryReleased
 		p.failed = l
 	case l.mayHaveMissedMove(n, f):
@@ -266,11 +266,11 @@ func (l *Lease) diagnose(now clock.Instant, n core.Notice, why core.Failure) *fa
 	}
 	if f.reason == reasonHeld {
 		switch o := l.finalObstruction(now); {
-		case o.stores == 0 || now > o.until: // the votes are those of another owner
-		case n.End == core.EndCancelled && !o.failed: // a cancellation is not an outage
+		case o.Stores == 0 || now > o.Until: // the votes are those of another owner
+		case n.End == core.EndCancelled && !o.Failed: // a cancellation is not an outage
 			f.reason = reasonNone
 		default:
-			return l.backend().blameLeftovers(f, o.stores)
+			return l.backend().blameLeftovers(f, o.Stores)
 		}
 	}
 	return f.build()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
@@ -67,47 +66,17 @@ func (l *Lease) forgetSupersededVotes() {
 	}
 }
 
-// blockage describes a rejection that the Locker's own votes may have caused.
-type blockage struct {
-	own    core.Mask // the rejecting stores that may have had such a vote; empty if the rejection has another cause
-	usable core.Mask // the stores that may grant a vote once those are removed
-}
-
-// blockedBy returns the blockage of a rejected lease, given the stores that may have had leftover votes.
-// The caller holds the driver's lock.
-func (l *Lease) blockedBy(stores core.Mask) blockage {
-	q := l.machine.Quorum()
-	b := blockage{own: q.Contended() & stores, usable: q.Unrefused() | q.Contended()&stores}
-	if otherHolder := q.Contended() != b.own; otherHolder { // it probably has the stores that have not responded
-		b.usable &= stores | ^q.Unheard()
-	}
-	if b.own == 0 || !l.backend().set.shape.Rule.Met(b.usable) {
-		return blockage{}
-	}
-	return b
-}
-
 // singleAttemptBlockage returns the blockage of a lease that does not wait. The acknowledgement of a
 // release can overtake the rejection, so the releases that were pending at the start count too.
-func (l *Lease) singleAttemptBlockage() blockage {
+func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
 	p, registry := l.pending, l.backend().leftovers
 	l.forgetSupersededVotes()
 	mark := p.mark
 	if !p.awaitedReleases {
 		mark = registry.Mark()
 	}
-	return l.blockedBy(p.orphaned | registry.Pending(l.Key(), mark).All)
+	return leftovers.BlockedBy(l.machine.Quorum(), l.backend().set.shape.Rule, p.orphaned|registry.Pending(l.Key(), mark).All)
 }
-
-// obstruction records that the Locker's own votes have ruled out a waiter's quorum.
-type obstruction struct {
-	stores core.Mask     // empty if they have not
-	failed bool          // their release has failed, and is not merely slow
-	until  clock.Instant // by when the waiter has a newer result if the votes are removed at once
-}
-
-// removalRoundTrips covers a repeated release, a poll of the queue, an attempt and its confirmation.
-const removalRoundTrips, removalSlack = 4, 10 * time.Millisecond
 
 // noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes,
 // and then hurries their removal from every store that it may need. The caller holds the driver's lock.
@@ -116,24 +85,18 @@ func (l *Lease) noteObstruction(now clock.Instant) {
 	b := l.backend()
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
 	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
-	blocked := l.blockedBy(stuck)
-	if blocked.own == 0 || b.set.shape.Rule.Met(blocked.usable&^stuck) {
+	blocked := leftovers.BlockedBy(l.machine.Quorum(), b.set.shape.Rule, stuck)
+	if blocked.Own == 0 || b.set.shape.Rule.Met(blocked.Usable&^stuck) {
 		return
 	}
-	b.leftovers.Hurry(l.Key(), blocked.usable)
-	var roundTrip time.Duration
-	for i := range b.set.members {
-		if blocked.own.Has(i) {
-			roundTrip = max(roundTrip, l.machine.Quorum().View(i).Took)
-		}
-	}
-	l.pending.obstruction = obstruction{blocked.own, blocked.own&failed != 0, now.Add(removalRoundTrips*roundTrip + removalSlack)}
+	b.leftovers.Hurry(l.Key(), blocked.Usable)
+	l.pending.obstruction = blocked.Obstruction(now, l.machine.Quorum(), failed)
 }
 
 // finalObstruction returns the latest obstruction of a wait that has ended.
-func (l *Lease) finalObstruction(now clock.Instant) obstruction {
-	if !l.pending.obstruction.failed { // without a fault, only a rollback that is still pending counts
-		l.pending.obstruction = obstruction{}
+func (l *Lease) finalObstruction(now clock.Instant) leftovers.Obstruction {
+	if !l.pending.obstruction.Failed { // without a fault, only a rollback that is still pending counts
+		l.pending.obstruction = leftovers.Obstruction{}
 	}
 	l.noteObstruction(now)
 	return l.pending.obstruction
@@ -162,23 +125,23 @@ func (a *acquisition) awaitReleases() bool {
 	if first {
 		a.pending.mark, a.blockedAt = b.leftovers.Mark(), a.settings.clock.Now()
 	}
-	remaining, limit := blocked.own, b.callLimit(a.settings)
+	remaining, limit := blocked.Own, b.callLimit(a.settings)
 	if a.settings.leftoverWait > 0 {
 		limit = min(limit, a.settings.leftoverWait)
 	}
-	if b.leftovers.Pending(a.key, a.pending.mark).Frozen&blocked.own != 0 {
+	if b.leftovers.Pending(a.key, a.pending.mark).Frozen&blocked.Own != 0 {
 		limit = 0 // nothing will remove that vote
 	}
 	removed := b.leftovers.Await(a.ctx, leftovers.Wait{
-		Key: a.key, Mark: a.pending.mark, Stores: blocked.own, Abort: a.locker.leases.Closing,
+		Key: a.key, Mark: a.pending.mark, Stores: blocked.Own, Abort: a.locker.leases.Closing,
 		Limit: limit - a.settings.clock.Now().Sub(a.blockedAt),
 		Enough: func(pending core.Mask) bool {
-			remaining = blocked.own & pending
-			return remaining == 0 || (first && b.set.shape.Rule.Met(blocked.usable&^pending))
+			remaining = blocked.Own & pending
+			return remaining == 0 || (first && b.set.shape.Rule.Met(blocked.Usable&^pending))
 		},
 	})
 	if removed {
-		a.pending.blocked.own = remaining
+		a.pending.blocked.Own = remaining
 		return true
 	}
 	f := *a.failure

@@ -62,13 +62,6 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 	if err := checkMembers(members); err != nil {
 		return nil, err
 	}
-	bound, byName := s.(memberStrategy)
-	if byName {
-		var err error
-		if s, err = bound.bind(members); err != nil {
-			return nil, err
-		}
-	}
 	n := len(members)
 	c := &CombinedStore{members: slices.Clone(members), servers: topology.NewServers(n), clock: clock.Go()}
 	described := make([]topology.Member, n)
@@ -84,8 +77,15 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 		}
 	}
 	var err error
+	named, byName := s.(namedStrategy)
+	if byName {
+		if named.rule, err = named.rule.Bind(described); err != nil {
+			return nil, fmt.Errorf("%w: %v", ErrInvalidOption, err)
+		}
+		s = named
+	}
 	c.shape, err = topology.New(topology.Strategy{Stringer: s, ByName: byName, Met: func(v core.Mask) bool { return s.Met(Votes(v), n) }}, described)
-	if _, isJoint := s.(joint); err == nil && !isJoint { // the two parts of a Joint set have been checked
+	if err == nil && !named.joint {
 		err = c.shape.CheckDomains(allowed)
 	}
 	if err != nil {

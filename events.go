@@ -125,22 +125,8 @@ func (l *Locker) Observe(fn func(Event)) {
 // eventReports delivers a Locker's events to its observers.
 type eventReports struct {
 	telemetry.Bus[Event]
-	outage, lostValues defaultWarning
+	outage, lostValues telemetry.Warning
 	keyAdvised         atomic.Bool // a suspicious key was already reported
-}
-
-// defaultWarning is one kind of message to the default logger.
-type defaultWarning struct {
-	quietUntil atomic.Int64 // a clock.Instant
-}
-
-// claim reports whether the caller may write the warning, which it allows at most once per minute.
-func (w *defaultWarning) claim(now clock.Instant) bool {
-	quiet := w.quietUntil.Load()
-	if int64(now) < quiet {
-		return false
-	}
-	return w.quietUntil.CompareAndSwap(quiet, int64(now.Add(telemetry.RepeatReport)))
 }
 
 func (r *eventReports) emit(e Event) {
@@ -215,7 +201,7 @@ func (r *eventReports) adviseKey(key string) {
 // logOutage logs that an acquisition is waiting for stores, at most once per minute. Without
 // it, a program that has no observer would appear to hang.
 func (r *eventReports) logOutage(now clock.Instant, why *OpError) {
-	if claimed := r.outage.claim(now); claimed {
+	if claimed := r.outage.Claim(now); claimed {
 		go slog.Warn("quorum is waiting for stores", "error", why) // ends when the record is written
 	}
 }
@@ -232,7 +218,7 @@ func (l *Locker) reportLostValues(store string, cause error) {
 // logLostValues does not let a blocked handler delay the caller. Close waits briefly for the record,
 // because no other client logs the same loss.
 func (l *Locker) logLostValues(cause error) {
-	if claimed := l.reports.lostValues.claim(l.defaults.clock.Now()); claimed {
+	if claimed := l.reports.lostValues.Claim(l.defaults.clock.Now()); claimed {
 		_, writing := l.stragglers.Begin(context.Background())
 		defer writing.Leave()
 		writing.Go(func() { slog.Warn("quorum may have lost lock values", "error", cause) }) // ends when the record is written

@@ -54,7 +54,9 @@ func AtLeast(k int) Strategy { return atLeast(k) }
 // no other name, to a weight of at least 1; otherwise [Combine] fails. Weights are keyed by name
 // so that clients may list the stores in any order. A store with more than half of the weight is a
 // quorum by itself.
-func Weighted(weights map[string]int) Strategy { return weighted{weights: maps.Clone(weights)} }
+func Weighted(weights map[string]int) Strategy {
+	return namedStrategy{rule: topology.Weighted(weights)}
+}
 
 // Zones requires a majority of the stores in each of a majority of the zones. Every store needs a
 // zone, which is its [Limits.Domain]; see [InDomain]. With three zones of three stores, a quorum
@@ -63,7 +65,7 @@ func Weighted(weights map[string]int) Strategy { return weighted{weights: maps.C
 //
 // Nesting [Consensus] sets gives the same rule, but queries each zone through a separate
 // [CombinedStore]. Zones queries all stores directly.
-func Zones() Strategy { return zones{} }
+func Zones() Strategy { return namedStrategy{rule: topology.Zones()} }
 
 // Joint combines two sets so that a lock needs a quorum of each. Its clients and those of either
 // set exclude each other, which allows membership changes while locks are held; see [Change].
@@ -86,7 +88,7 @@ func Joint(old, new *CombinedStore) (*CombinedStore, error) {
 		}
 	}
 	members := slices.SortedFunc(maps.Values(byName), func(a, b Store) int { return strings.Compare(a.Name(), b.Name()) })
-	return Combine(joint{old: old.shape, new: new.shape}, members...)
+	return Combine(namedStrategy{rule: topology.Joint(old.shape, new.shape), joint: true}, members...)
 }
 
 type consensus struct{}
@@ -106,126 +108,15 @@ type atLeast int
 func (k atLeast) String() string          { return fmt.Sprintf("at least %d", int(k)) }
 func (k atLeast) Met(v Votes, _ int) bool { return v.Len() >= int(k) }
 
-// memberStrategy is a strategy that identifies members by name or domain rather than position.
-// [Combine] calls bind once and uses the result, whose string is independent of member order, so
-// that all clients compute the same fingerprint.
-type memberStrategy interface {
-	bind(members []Store) (Strategy, error)
+// namedStrategy is a strategy that identifies members by name or domain rather than position.
+// [Combine] binds its rule to the members.
+type namedStrategy struct {
+	rule  topology.NamedRule
+	joint bool // it combines two sets whose failure domains have been checked
 }
 
-// weighted implements Weighted. bind sets byMember and total.
-type weighted struct {
-	weights  map[string]int // by name
-	byMember []int
-	total    int
-}
-
-// maxWeight ensures that a sum of weights fits into an int on every machine.
-const maxWeight = 1_000_000
-
-func (w weighted) bind(members []Store) (Strategy, error) {
-	w.byMember, w.total = make([]int, len(members)), 0
-	for i, m := range members {
-		n, ok := w.weights[m.Name()]
-		switch {
-		case !ok:
-			return nil, fmt.Errorf("%w: Weighted: no weight for store %q", ErrInvalidOption, m.Name())
-		case n < 1 || n > maxWeight:
-			return nil, fmt.Errorf("%w: Weighted: weight %d of store %q must be between 1 and %d",
-				ErrInvalidOption, n, m.Name(), maxWeight)
-		}
-		w.byMember[i] = n
-		w.total += n
-	}
-	for _, name := range slices.Sorted(maps.Keys(w.weights)) {
-		if !slices.ContainsFunc(members, func(m Store) bool { return m.Name() == name }) {
-			return nil, fmt.Errorf("%w: Weighted: weight for unknown store %q", ErrInvalidOption, name)
-		}
-	}
-	return w, nil
-}
-
-// Met compares with half of the total weight. A configurable threshold would be easy to get wrong.
-func (w weighted) Met(v Votes, _ int) bool {
-	sum := 0
-	for i, n := range w.byMember {
-		if v.Has(i) {
-			sum += n
-		}
-	}
-	return sum > w.total/2
-}
-
-func (w weighted) String() string {
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(w.weights)) {
-		parts = append(parts, fmt.Sprintf("%q=%d", name, w.weights[name]))
-	}
-	return "weighted(" + strings.Join(parts, " ") + ")"
-}
-
-// zones implements Zones. bind sets its fields.
-type zones struct {
-	text    string
-	members []Votes // of each zone
-}
-
-func (z zones) bind(members []Store) (Strategy, error) {
-	votes := map[string]Votes{}
-	names := map[string][]string{}
-	for i, m := range members {
-		zone := m.Limits().Domain
-		if zone == "" {
-			return nil, fmt.Errorf("%w: Zones: store %q has no zone; assign one with InDomain", ErrInvalidOption, m.Name())
-		}
-		votes[zone] |= 1 << i
-		names[zone] = append(names[zone], fmt.Sprintf("%q", m.Name()))
-	}
-	var parts []string
-	z.members = nil
-	for _, zone := range slices.Sorted(maps.Keys(votes)) {
-		slices.Sort(names[zone])
-		parts = append(parts, fmt.Sprintf("%q: %s", zone, strings.Join(names[zone], " ")))
-		z.members = append(z.members, votes[zone])
-	}
-	z.text = "(" + strings.Join(parts, "; ") + ")"
-	return z, nil
-}
-
-func (z zones) Met(v Votes, _ int) bool {
-	agree := 0
-	for _, zone := range z.members {
-		if (v & zone).Len() > zone.Len()/2 {
-			agree++
-		}
-	}
-	return agree > len(z.members)/2
-}
-
-func (z zones) String() string { return "zones" + z.text }
-
-// joint is the strategy of Joint. bind sets index.
-type joint struct {
-	old, new *topology.Set
-	index    map[string]int // position of a member, by its name
-}
-
-func (j joint) bind(members []Store) (Strategy, error) {
-	j.index = map[string]int{}
-	for i, m := range members {
-		j.index[m.Name()] = i
-	}
-	return j, nil
-}
-
-func (j joint) Met(v Votes, _ int) bool {
-	met := func(s *topology.Set) bool {
-		return s.IsQuorum(func(leaf int) bool { return v.Has(j.index[s.Leaves[leaf].Name]) })
-	}
-	return met(j.old) && met(j.new)
-}
-
-func (j joint) String() string { return "joint(" + j.old.Describe() + " " + j.new.Describe() + ")" }
+func (s namedStrategy) String() string          { return s.rule.String() }
+func (s namedStrategy) Met(v Votes, _ int) bool { return s.rule.Met(core.Mask(v)) }
 
 // InDomain assigns a store to a failure domain, such as a host, rack or zone. It only sets the
 // store's [Limits.Domain]. A label on a set applies to all its stores. Stores without a label are
