@@ -335,7 +335,7 @@ func (c *CombinedStore) forward(ctx context.Context, verb core.Verb, r Request) 
 	limit, n := cmp.Or(max(r.Limit, 0), time.Second), len(c.members)
 	quorum := core.Config{
 		Rule: c.shape.Rule, Ranking: c.shape.Ranking(r.Key), Request: toCore(r),
-		AttemptTimeout: limit, CallLimit: callLimit(limit, n), ReleaseLimit: limit, Doubles: c.retryingMembers(), Nested: true,
+		AttemptTimeout: limit, CallLimit: core.DefaultCallLimit(limit, n), ReleaseLimit: limit, Doubles: c.retryingMembers(), Nested: true,
 	}
 	config := driver.Config{Transport: &transport{set: c}, Stores: n, Clock: c.clock, Latency: c.latency}
 	result, err = driver.Forward(ctx, verb, quorum, config, func(d *driver.Driver, q *core.Quorum) { votes = c.votes(d, q.View) })

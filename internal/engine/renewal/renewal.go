@@ -5,6 +5,8 @@ package renewal
 import (
 	"cmp"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // Schedule holds the options that divide a TTL.
@@ -21,7 +23,7 @@ func (s Schedule) Interval() time.Duration {
 	if s.NoRenew {
 		return 0
 	}
-	return cmp.Or(s.RenewEvery, s.TTL/3)
+	return cmp.Or(s.RenewEvery, core.DefaultRenewEvery(s.TTL))
 }
 
 // LeftAtRenewal returns the validity that remains when a renewal is due.
@@ -42,7 +44,7 @@ func (s Schedule) LeaseMargin(callLimit time.Duration) (margin, reserve time.Dur
 	case s.NoRenew: // the holder's own schedule of extensions may rely on the whole TTL
 		return 0, 0
 	}
-	reserve = s.fitMargin(s.TTL / 5)
+	reserve = s.fitMargin(core.DefaultMargin(s.TTL))
 	afterTimeout := max(s.LeftAtRenewal()-callLimit, reserve)
 	return min(reserve, afterTimeout/2), reserve
 }
