@@ -155,7 +155,7 @@ func checkDuplicates(s Store, seen map[Store]bool) error {
 			}
 			return nil
 		}
-		u, ok := s.(interface{ Unwrap() Store })
+		u, ok := s.(wrappingStore)
 		if !ok {
 			return nil
 		}
@@ -483,15 +483,6 @@ func (c *CombinedStore) Close() error {
 }
 
 type closers []io.Closer
-
-// cleaningStore is implemented by stores that delete expired data in the background, such as etcd,
-// Consul, Kubernetes and the stores that are built on kvstore. It is optional, and earlier releases of
-// those stores lack it.
-type cleaningStore interface {
-	// StopCleanup ends the cleanup permanently. It may first let a running cleanup continue briefly,
-	// but only until ctx is done.
-	StopCleanup(ctx context.Context)
-}
 
 // stopCleanup ends the stores' background cleanup. Their Close methods would wait for it regardless of ctx.
 func (all closers) stopCleanup(ctx context.Context) {

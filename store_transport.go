@@ -165,7 +165,7 @@ func missesNotifications(s Store) bool {
 
 // notificationState calls the optional method of a [Watcher].
 func notificationState(s Store) (misses bool, advice error) {
-	if watcher, ok := As[interface{ MissesNotifications() (bool, error) }](s); ok {
+	if watcher, ok := As[notificationChecker](s); ok {
 		return watcher.MissesNotifications()
 	}
 	return false, nil
