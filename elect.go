@@ -18,7 +18,7 @@ import (
 // this candidate, so a slow fn delays the term. If the delay exceeds [Heartbeat] or [MaxHold], the
 // candidate loses the lock and campaigns again. Other operations ignore the option.
 func OnNewLeader(fn func(label string)) Option {
-	return Option{"OnNewLeader", true, func(s *settings) { s.onLeader = fn }}
+	return Option{"OnNewLeader", scopeCall, func(s *settings) { s.onLeader = fn }}
 }
 
 // Preferred sets a candidate's priority in [Locker.Elect]. All candidates must set it: true where
@@ -30,7 +30,7 @@ func OnNewLeader(fn func(label string)) Option {
 // another candidate leads after a few seconds. In that case, or if it crashes soon after taking over,
 // every preferred candidate has to wait for a minute during the next ten minutes.
 func Preferred(yes bool) Option {
-	return Option{"Preferred", true, func(s *settings) {
+	return Option{"Preferred", scopeCall, func(s *settings) {
 		s.preference = election.Yields
 		if yes {
 			s.preference = election.Preferred

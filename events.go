@@ -247,7 +247,7 @@ func Log(logger *slog.Logger) Option {
 		logger = slog.Default()
 	}
 	log := &eventLog{Log: telemetry.NewLog(logger.Handler())}
-	return Option{"Log", false, func(s *settings) { s.addObserver(log.observe) }}
+	return Option{"Log", scopeObserver, func(s *settings) { s.addObserver(log.observe) }}
 }
 
 // longWait is the wait above which an acquisition is logged at info level.
