@@ -19,7 +19,7 @@ import (
 // OpError describes a failed operation. It wraps a sentinel error such as [ErrHeld], the context's
 // error if that ended the wait, and the errors of the stores' client libraries.
 type OpError struct {
-	Op        string // "acquire", "acquire all", "slots", "force", "resume", "marshal", "promote", "demote", "extend", "release", "inspect", "init", "used", "forgotten", "check", "change", "once", "ticks", "read value", "set value" or "close"
+	Op        string // the operation, such as "acquire", "extend", "release", "inspect" or "once"
 	Key       string // empty if the operation concerns no key
 	Need      int    // size of the smallest quorum
 	Votes     []Vote // one per store; empty if none was contacted; for Change, only unresponsive stores

@@ -9,7 +9,7 @@ import (
 )
 
 // A lease's state machine reports its transitions as notices. This file turns them into results,
-// errors, events and context cancellation. acquire.go handles those of an acquisition.
+// errors, events and context cancellation. The files acquire*.go handle those of an acquisition.
 
 // leaseOwner is a Lease under another type, so that the methods of [driver.Owner] do
 // not become part of Lease's API.

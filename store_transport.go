@@ -431,6 +431,7 @@ func (s storeAdapter) CompleteValues(ctx context.Context, r core.Request, base i
 	return values.CompleteValues(ctx, fromCore(r), base)
 }
 
+// Stores set RefusedError.served through this hook, because the field is not public API.
 func init() {
 	core.AttachSets = func(rejection error, served core.Fingerprints) { rejection.(*RefusedError).served = served }
 }
