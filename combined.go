@@ -438,7 +438,7 @@ func Open(ctx context.Context, dsns []string, openers ...Opener) (*CombinedStore
 // OpenWith is like [Open] but uses the given strategy.
 func OpenWith(ctx context.Context, s Strategy, dsns []string, openers ...Opener) (*CombinedStore, error) {
 	if err := requireContext(ctx); err != nil {
-		return nil, &prefixedError{"open", err}
+		return nil, display.Prefixed("open", err)
 	}
 	if len(dsns) == 0 {
 		return nil, fmt.Errorf("%w: no stores specified; provide a DSN such as redis://host:6379", ErrInvalidOption)
@@ -455,7 +455,7 @@ func OpenWith(ctx context.Context, s Strategy, dsns []string, openers ...Opener)
 	for i, text := range dsns {
 		m, err := open(ctx, text, known)
 		if err != nil {
-			err = &prefixedError{fmt.Sprintf("open store %d of %d", i+1, len(dsns)), err}
+			err = display.Prefixed(fmt.Sprintf("open store %d of %d", i+1, len(dsns)), err)
 			return nil, errors.Join(err, opened.close())
 		}
 		members = append(members, m)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/recovery"
 )
@@ -224,7 +225,7 @@ func (b *backend) forStores(ctx context.Context, op string, names []string, do f
 			err = cmp.Or(ctx.Err(), err)
 		}
 		if err != nil {
-			errs = append(errs, &prefixedError{fmt.Sprintf("%s of store %q", op, b.set.leaves[i].Name()), b.set.explain(err)})
+			errs = append(errs, display.Prefixed(fmt.Sprintf("%s of store %q", op, b.set.leaves[i].Name()), b.set.explain(err)))
 		}
 	}
 	return errors.Join(errs...)

@@ -1,4 +1,4 @@
-// Package delay provides a sleep that a context can interrupt.
+// Package delay provides waits that a context ends.
 package delay
 
 import (
@@ -14,4 +14,37 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// UntilClosed waits until c is closed, which takes precedence over a canceled ctx.
+func UntilClosed(ctx context.Context, c <-chan struct{}) error {
+	select {
+	case <-c:
+	case <-ctx.Done():
+	}
+	select {
+	case <-c:
+		return nil
+	default:
+		return ctx.Err()
+	}
+}
+
+// IgnoringCause returns a context that is done when ctx is, unless ignores returns true for
+// the cause. The deadline of ctx applies in either case.
+func IgnoringCause(ctx context.Context, ignores func(cause error) bool) (context.Context, context.CancelFunc) {
+	detached, stop := context.WithoutCancel(ctx), func() {}
+	deadline, timed := ctx.Deadline()
+	if timed {
+		detached, stop = context.WithDeadline(detached, deadline)
+	}
+	detached, cancel := context.WithCancel(detached)
+	unlink := context.AfterFunc(ctx, func() { // ends immediately
+		ignored := ignores(context.Cause(ctx))
+		timedOut := timed && ctx.Err() == context.DeadlineExceeded // detached reaches the same deadline
+		if !ignored && !timedOut {
+			cancel()
+		}
+	})
+	return detached, func() { unlink(); cancel(); stop() }
 }
