@@ -16,7 +16,10 @@ import (
 type CountLock interface{ Remaining() time.Duration }
 
 // Failure says why a call has no slot. The zero value means that the reason is unknown, and is not held.
-type Failure interface{ IsHeld() bool }
+type Failure interface {
+	comparable
+	IsHeld() bool
+}
 
 // Lines holds the lines of a Locker. A line exists only while it has calls. The zero value is ready to use.
 type Lines[L CountLock, F Failure] struct {
@@ -170,19 +173,28 @@ func (l *line[L, F]) setLimit(limit int) {
 func (p *Place[L, F]) MeanHold() time.Duration { return time.Duration(p.line.meanHold.Load()) }
 
 // Admitted returns a channel that is closed when the line admits a parked call. It returns nil if the
-// call has not been parked since it joined or called Activate.
+// call has not been parked since it joined or proceeded.
 func (p *Place[L, F]) Admitted() <-chan struct{} { return p.admitted }
 
-// Activate ends the wait of a parked call, even if the line has not admitted it.
-func (p *Place[L, F]) Activate() {
+// Proceed acknowledges the call's admission.
+func (p *Place[L, F]) Proceed() { p.admitted = nil }
+
+// WaitElapsed returns the Reason with which a parked call gives up. If that is zero, the call proceeds
+// regardless of the limit, so that a pass of its own gets it a slot or a reason.
+func (p *Place[L, F]) WaitElapsed() F {
 	l := p.line
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	var unknown F
+	if l.last != unknown {
+		return l.last
+	}
 	if i := slices.Index(l.parked, p); i >= 0 {
 		l.parked = slices.Delete(l.parked, i, i+1)
 		l.active++
 	}
-	p.admitted = nil
+	p.Proceed()
+	return unknown
 }
 
 // AdmitAll admits the line's parked calls regardless of the limit.
