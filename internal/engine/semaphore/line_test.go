@@ -1,0 +1,131 @@
+package semaphore
+
+import (
+	"testing"
+	"time"
+)
+
+type lock time.Duration
+
+func (l lock) Remaining() time.Duration { return time.Duration(l) }
+
+type failure string
+
+func (f failure) IsHeld() bool { return f == "held" }
+
+// fixture is a line for one slot, so at most two calls are active.
+type fixture struct {
+	Lines[lock, failure]
+	calls []*Place[lock, failure]
+}
+
+func newFixture(calls int) *fixture {
+	f := &fixture{}
+	for range calls {
+		f.join(Arrival{Wait: -1})
+	}
+	return f
+}
+
+func (f *fixture) join(a Arrival) { f.calls = append(f.calls, f.Join(LineID{Slots: 1}, a)) }
+
+// states has "p" for each call that is parked, and "A" for the others.
+func (f *fixture) states() (states string) {
+	for _, p := range f.calls {
+		state := "A"
+		select {
+		case <-p.Admitted():
+		default:
+			if p.Admitted() != nil {
+				state = "p"
+			}
+		}
+		states += state
+	}
+	return states
+}
+
+func TestActiveCallsFollowTheTurnover(t *testing.T) {
+	type step func(*fixture)
+	fail := func(i int, waited bool) step { return func(f *fixture) { f.calls[i].Failed("held", waited) } }
+	leave := func(i int) step { return func(f *fixture) { f.Leave(f.calls[i]) } }
+	join := func(a Arrival) step { return func(f *fixture) { f.join(a) } }
+	finish := func(f *fixture) { f.calls[0].Finished() }
+	endSlot := func(f *fixture) { f.SlotEnded(f.calls[0], 0) }
+	admitAll := func(f *fixture) { f.calls[0].AdmitAll() }
+	elapse := func(f *fixture) { f.calls[3].WaitElapsed() }
+	for name, tc := range map[string]struct {
+		steps []step
+		want  string
+	}{
+		"one more than the slots":      {[]step{finish, endSlot}, "AApp"},
+		"failed first pass":            {[]step{fail(1, false)}, "AApp"},
+		"wait without a result":        {[]step{fail(1, true)}, "Appp"},
+		"one call stays active":        {[]step{fail(1, true), fail(0, true)}, "Appp"},
+		"a success admits the oldest":  {[]step{fail(1, true), finish}, "AApp"},
+		"a release admits the oldest":  {[]step{fail(1, true), endSlot}, "AApp"},
+		"an active call leaves":        {[]step{leave(0)}, "AAAp"},
+		"a parked call leaves":         {[]step{leave(2), leave(0)}, "AApA"},
+		"all are admitted":             {[]step{admitAll}, "AAAA"},
+		"Wait elapses after a result":  {[]step{fail(1, false), elapse}, "AApp"},
+		"Wait elapses before a result": {[]step{elapse, leave(0)}, "AApA"},
+		"single attempt":               {[]step{join(Arrival{})}, "AAppA"},
+		"nested caller":                {[]step{join(Arrival{Wait: -1, Nested: true})}, "AAppA"},
+		"long wait":                    {[]step{fail(1, true), join(Arrival{Wait: time.Hour})}, "Apppp"},
+		"short wait":                   {[]step{fail(1, true), join(Arrival{Wait: ms})}, "ApppA"},
+		"near deadline":                {[]step{fail(1, true), join(Arrival{Wait: -1, Deadline: time.Now()})}, "ApppA"},
+		"short wait without room":      {[]step{join(Arrival{Wait: ms})}, "AAppp"},
+	} {
+		f := newFixture(4)
+		for _, step := range tc.steps {
+			step(f)
+		}
+		if got := f.states(); got != tc.want {
+			t.Errorf("%s: the calls are %s, want %s", name, got, tc.want)
+		}
+	}
+}
+
+func TestFinishedCallOutdatesOnlyAnOutage(t *testing.T) {
+	for reason, want := range map[failure]failure{"held": "held", "outage": ""} {
+		f := newFixture(2)
+		f.calls[0].SetReason(reason)
+		f.calls[0].Finished()
+		if got := f.calls[1].Reason(); got != want {
+			t.Errorf("the reason %q became %q, want %q", reason, got, want)
+		}
+	}
+}
+
+func TestParkedCallsShareOneVerifiedCount(t *testing.T) {
+	for name, tc := range map[string]struct {
+		calls    int
+		verified lock
+		mismatch bool
+		want     lock
+	}{
+		"parked call":                 {calls: 3, verified: 1, want: 1},
+		"no parked call":              {calls: 2, verified: 1},
+		"the verified lock has ended": {calls: 3},
+		"withdrawn after a mismatch":  {calls: 3, verified: 1, mismatch: true, want: 1},
+	} {
+		var acquired, released lock
+		acquire := func() lock {
+			acquired++
+			return 1
+		}
+		f := newFixture(tc.calls)
+		f.calls[0].CountVerified(tc.verified)
+		f.calls[0].ShareCount(acquire)
+		if tc.mismatch {
+			released += f.calls[0].CountRejected()
+		}
+		f.calls[1].ShareCount(acquire)
+		for _, p := range f.calls {
+			released += f.Leave(p)
+		}
+		if acquired != tc.want || released != tc.want || len(f.all) != 0 {
+			t.Errorf("%s: %d locks acquired and %d released, want %d; %d lines remain", name, acquired, released, tc.want, len(f.all))
+		}
+	}
+}
