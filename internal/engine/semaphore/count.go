@@ -142,7 +142,7 @@ func (v *View) votes() map[string][]Vote {
 
 // Owners classifies the owners in v and in the preceding inspection. It omits an owner only if a
 // quorum lacks its votes in both, and its TTL is too long for a vote to have come and gone.
-func (v *View) Owners(earlier *View, now clock.Instant) (o Owners) {
+func (v *View) Owners(earlier *View, now func() clock.Instant) (o Owners) {
 	owners := v.votes()
 	for owner, votes := range earlier.votes() {
 		if owners[owner] == nil {
@@ -167,7 +167,7 @@ func (v *View) Owners(earlier *View, now clock.Instant) (o Owners) {
 			o.Holders = append(o.Holders, decisive)
 		case !v.Set.IsQuorum(absentTwice): // always true if earlier is nil
 			o.Doubtful = append(o.Doubtful, decisive)
-		case decisive.Left <= 2*now.Sub(earlier.Began):
+		case decisive.Left <= 2*now().Sub(earlier.Began):
 			// The TTL is known only to be at least Left, so a vote may have come and gone unseen.
 			o.Doubtful = append(o.Doubtful, decisive)
 		}

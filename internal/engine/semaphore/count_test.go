@@ -17,6 +17,10 @@ var clients = map[rune]Vote{
 	'c': {Owner: "c", Label: "backup", Since: time.Unix(3, 0), Left: 10 * time.Second},
 }
 
+func after(d time.Duration) func() clock.Instant {
+	return func() clock.Instant { return clock.Instant(0).Add(d) }
+}
+
 func votesOf(names string) (votes []Vote) {
 	for _, name := range names {
 		votes = append(votes, clients[name])
@@ -56,7 +60,7 @@ func TestOwnerIsOmittedOnlyIfItCannotHoldTheCountLock(t *testing.T) {
 		"moving vote":                    {earlier: "b,,", latest: ",b,", doubtful: 1},
 		"only in the earlier inspection": {earlier: "b,b,", latest: ",,", doubtful: 1},
 	} {
-		o := view(t, tc.latest).Owners(view(t, tc.earlier), clock.Instant(0).Add(tc.took))
+		o := view(t, tc.latest).Owners(view(t, tc.earlier), after(tc.took))
 		if len(o.Holders) != tc.holders || len(o.Doubtful) != tc.doubtful {
 			t.Errorf("%s: got %+v, want %d holders and %d doubtful", name, o, tc.holders, tc.doubtful)
 		}
@@ -79,7 +83,7 @@ func TestInspectionRepeatsWhileAnotherCountMayBeHidden(t *testing.T) {
 		"different quorums":    {"?,a,a", "a,a,?", false},
 	} {
 		earlier, latest := view(t, tc.earlier), view(t, tc.latest)
-		if got := NewCount(2).Conclusive(latest.Owners(earlier, 0), latest, earlier); got != tc.conclusive {
+		if got := NewCount(2).Conclusive(latest.Owners(earlier, after(0)), latest, earlier); got != tc.conclusive {
 			t.Errorf("%s: Conclusive = %v, want %v", name, got, tc.conclusive)
 		}
 	}
@@ -104,7 +108,7 @@ func TestHolderIsAsOldAsItsQuorum(t *testing.T) {
 	v.Stores[0].Votes[0].Since = time.Unix(9, 0) // a's spare vote
 	v.Stores[0].Votes[1].Since = time.Unix(0, 0) // b's first vote
 	for owner, want := range map[string]int{"a": 0, "b": 1, "unseen": 2} {
-		if got := v.Owners(nil, 0).OlderThan(owner); got != want {
+		if got := v.Owners(nil, after(0)).OlderThan(owner); got != want {
 			t.Errorf("%d holders are older than %s, want %d", got, owner, want)
 		}
 	}
