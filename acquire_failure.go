@@ -197,7 +197,6 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	if p.retry == retryMoved {
 		p.failed = l
 		p.place = l.machine.QueuePosition()
-		p.interruption = p.interrupted.err()
 	}
 	close(p.decided)
 }
@@ -336,7 +335,7 @@ func (l *Lease) knowsFailure(n core.Notice) bool {
 // before their token was confirmed. The state machine takes that for an outage, but it is contention.
 // The cause is remembered during the next attempt, unless that finds a real outage.
 func (l *Lease) wasForcedOut(why core.Failure) bool {
-	if why != core.FailureNoQuorum || l.pending == nil || l.settings.op == "resume" {
+	if why != core.FailureNoQuorum || l.pending == nil || l.settings.resumes {
 		return false
 	}
 	forced, set := l.pending.forcedOut, l.backend().set

@@ -38,7 +38,7 @@ func (l *Lease) handOverLeftovers() {
 	if l.leftovers == nil {
 		return
 	}
-	resumed := l.settings.op == "resume" // its data may be resumed again, and a later release would remove that holder's votes
+	resumed := l.settings.resumes // its data may be resumed again, and a later release would remove that holder's votes
 	switch registry, blocks := l.backend().leftovers, l.machine.LeftoversBlock(); {
 	case resumed && blocks:
 		registry.Freeze(l.leftovers)

@@ -16,7 +16,7 @@ import (
 // queues reports whether an acquisition joins the local queue and those of the stores. A single
 // attempt does not wait, Force bypasses the queues, and a nested reader must not wait behind a
 // writer.
-func (s *settings) queues() bool { return s.wait != 0 && s.kind != KindForce && !s.nested }
+func (s *leaseSettings) queues() bool { return s.wait != 0 && s.kind != KindForce && !s.nested }
 
 // enqueue adds the lease to its key's local queue and reports whether it may query the stores now.
 // Like listen and prepareToQuery, it requires the caller to hold the driver's lock.

@@ -104,7 +104,7 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 		return nil, b.opError(s.op, e.key, err)
 	}
 	s.mode = ModeExclusive
-	Margin(fifthOfTTL).apply(&s)
+	Margin(fifthOfTTL).apply(&s.settings)
 	if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
 		s.onHolder = onHolder
 	}
@@ -202,7 +202,7 @@ func labelOf(h Holder) string { return h.Label }
 func ownerOf(h Holder) string { return h.Owner }
 
 // watchHolder is WatchLeader for a call with the settings s. identify selects what it reports of the holder.
-func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, identify func(Holder) string, changed func(string)) error {
+func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, identify func(Holder) string, changed func(string)) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last, known, timeouts := "", false, 0

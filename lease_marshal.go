@@ -105,6 +105,7 @@ func (l *Lease) detach() (h handover.Lease, err error) {
 func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*Lease, error) {
 	s, err := l.with(options)
 	s.op = "resume"
+	s.resumes = true
 	s.minHold = 0
 	if err != nil {
 		return nil, l.backend().opError(s.op, "", err)
@@ -120,7 +121,7 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 		pending = &pendingAcquire{}
 		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
 		if pending.retry == retryMoved {
-			return pending.interruption
+			return pending.interrupted.err()
 		}
 		return err
 	})
@@ -133,7 +134,7 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 	return lease, err
 }
 
-func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Lease, owner Owner, s *settings, pending *pendingAcquire) (*Lease, error) {
+func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Lease, owner Owner, s *leaseSettings, pending *pendingAcquire) (*Lease, error) {
 	b, known := l.backendToResume(current, Fingerprint(h.Set))
 	if b.fingerprint != Fingerprint(h.Set) || b.ttlCap > 0 {
 		s = s.limitTTL(b.ttlLimit())
@@ -159,7 +160,7 @@ func (l *Locker) resumeOnce(ctx context.Context, current *backend, h handover.Le
 
 // checkResume rejects a handover that cannot be resumed with the settings s. known reports whether
 // the Locker knows the set of the lease.
-func (b *backend) checkResume(ctx context.Context, h handover.Lease, s *settings, known bool) error {
+func (b *backend) checkResume(ctx context.Context, h handover.Lease, s *leaseSettings, known bool) error {
 	if b.set.Limits().Reach <= ReachProcess {
 		return fmt.Errorf("%w: the stores are local to this process", ErrUnsupported)
 	}
