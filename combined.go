@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/driver"
 	"github.com/quorumlock/quorum/internal/engine/dsn"
 	"github.com/quorumlock/quorum/internal/engine/topology"
@@ -61,13 +62,6 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 	if err := checkMembers(members); err != nil {
 		return nil, err
 	}
-	bound, byName := s.(memberStrategy)
-	if byName {
-		var err error
-		if s, err = bound.bind(members); err != nil {
-			return nil, err
-		}
-	}
 	n := len(members)
 	c := &CombinedStore{members: slices.Clone(members), servers: topology.NewServers(n), clock: clock.Go()}
 	described := make([]topology.Member, n)
@@ -83,8 +77,15 @@ func Combine(s Strategy, members ...Store) (*CombinedStore, error) {
 		}
 	}
 	var err error
+	named, byName := s.(namedStrategy)
+	if byName {
+		if named.rule, err = named.rule.Bind(described); err != nil {
+			return nil, fmt.Errorf("%w: %v", ErrInvalidOption, err)
+		}
+		s = named
+	}
 	c.shape, err = topology.New(topology.Strategy{Stringer: s, ByName: byName, Met: func(v core.Mask) bool { return s.Met(Votes(v), n) }}, described)
-	if _, isJoint := s.(joint); err == nil && !isJoint { // the two parts of a Joint set have been checked
+	if err == nil && !named.joint {
 		err = c.shape.CheckDomains(allowed)
 	}
 	if err != nil {
@@ -154,7 +155,7 @@ func checkDuplicates(s Store, seen map[Store]bool) error {
 			}
 			return nil
 		}
-		u, ok := s.(interface{ Unwrap() Store })
+		u, ok := s.(wrappingStore)
 		if !ok {
 			return nil
 		}
@@ -334,7 +335,7 @@ func (c *CombinedStore) forward(ctx context.Context, verb core.Verb, r Request) 
 	limit, n := cmp.Or(max(r.Limit, 0), time.Second), len(c.members)
 	quorum := core.Config{
 		Rule: c.shape.Rule, Ranking: c.shape.Ranking(r.Key), Request: toCore(r),
-		AttemptTimeout: limit, CallLimit: callLimit(limit, n), ReleaseLimit: limit, Doubles: c.retryingMembers(), Nested: true,
+		AttemptTimeout: limit, CallLimit: core.DefaultCallLimit(limit, n), ReleaseLimit: limit, Doubles: c.retryingMembers(), Nested: true,
 	}
 	config := driver.Config{Transport: &transport{set: c}, Stores: n, Clock: c.clock, Latency: c.latency}
 	result, err = driver.Forward(ctx, verb, quorum, config, func(d *driver.Driver, q *core.Quorum) { votes = c.votes(d, q.View) })
@@ -437,7 +438,7 @@ func Open(ctx context.Context, dsns []string, openers ...Opener) (*CombinedStore
 // OpenWith is like [Open] but uses the given strategy.
 func OpenWith(ctx context.Context, s Strategy, dsns []string, openers ...Opener) (*CombinedStore, error) {
 	if err := requireContext(ctx); err != nil {
-		return nil, &prefixedError{"open", err}
+		return nil, display.Prefixed("open", err)
 	}
 	if len(dsns) == 0 {
 		return nil, fmt.Errorf("%w: no stores specified; provide a DSN such as redis://host:6379", ErrInvalidOption)
@@ -454,7 +455,7 @@ func OpenWith(ctx context.Context, s Strategy, dsns []string, openers ...Opener)
 	for i, text := range dsns {
 		m, err := open(ctx, text, known)
 		if err != nil {
-			err = &prefixedError{fmt.Sprintf("open store %d of %d", i+1, len(dsns)), err}
+			err = display.Prefixed(fmt.Sprintf("open store %d of %d", i+1, len(dsns)), err)
 			return nil, errors.Join(err, opened.close())
 		}
 		members = append(members, m)
@@ -482,15 +483,6 @@ func (c *CombinedStore) Close() error {
 }
 
 type closers []io.Closer
-
-// cleaningStore is implemented by stores that delete expired data in the background, such as etcd,
-// Consul, Kubernetes and the stores that are built on kvstore. It is optional, and earlier releases of
-// those stores lack it.
-type cleaningStore interface {
-	// StopCleanup ends the cleanup permanently. It may first let a running cleanup continue briefly,
-	// but only until ctx is done.
-	StopCleanup(ctx context.Context)
-}
 
 // stopCleanup ends the stores' background cleanup. Their Close methods would wait for it regardless of ctx.
 func (all closers) stopCleanup(ctx context.Context) {
@@ -572,3 +564,29 @@ func ParseDSN(text string) (*url.URL, error) {
 // MaskDSN returns a DSN that is safe to display, with passwords and secret parameters replaced by
 // xxxxx. For an invalid DSN it keeps at most the scheme or a server address.
 func MaskDSN(text string) string { return dsn.Mask(text) }
+
+// noQuorumError means that too few members of a CombinedStore gave a definite response, so the
+// outcome is unknown. Because a release must reach every member, it is also returned when only a
+// quorum has acknowledged one and the rest must be retried.
+type noQuorumError struct {
+	votes    []Vote
+	released bool // a quorum acknowledged the release
+}
+
+func (e *noQuorumError) Error() string {
+	if e.released {
+		return fmt.Sprintf("released, but some members did not acknowledge: %s", voteText(e.votes, display.MaxError))
+	}
+	return fmt.Sprintf("too few members are available: %s", voteText(e.votes, display.MaxError))
+}
+
+// Is matches the members' errors. There is no Unwrap: errors.As must not find a member's
+// RefusedError, because the set as a whole did not reject the request.
+func (e *noQuorumError) Is(target error) bool {
+	for _, err := range voteErrors(e.votes) {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	return false
+}

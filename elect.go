@@ -18,7 +18,7 @@ import (
 // this candidate, so a slow fn delays the term. If the delay exceeds [Heartbeat] or [MaxHold], the
 // candidate loses the lock and campaigns again. Other operations ignore the option.
 func OnNewLeader(fn func(label string)) Option {
-	return Option{"OnNewLeader", true, func(s *settings) { s.onLeader = fn }}
+	return Option{"OnNewLeader", scopeCall, func(s *settings) { s.onLeader = fn }}
 }
 
 // Preferred sets a candidate's priority in [Locker.Elect]. All candidates must set it: true where
@@ -30,7 +30,7 @@ func OnNewLeader(fn func(label string)) Option {
 // another candidate leads after a few seconds. In that case, or if it crashes soon after taking over,
 // every preferred candidate has to wait for a minute during the next ten minutes.
 func Preferred(yes bool) Option {
-	return Option{"Preferred", true, func(s *settings) {
+	return Option{"Preferred", scopeCall, func(s *settings) {
 		s.preference = election.Yields
 		if yes {
 			s.preference = election.Preferred
@@ -104,14 +104,15 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 		return nil, b.opError(s.op, e.key, err)
 	}
 	s.mode = ModeExclusive
-	Margin(fifthOfTTL).apply(&s)
+	Margin(fifthOfTTL).apply(&s.settings)
 	if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
 		s.onHolder = onHolder
 	}
 	e.call = e.locker.newCall(ctx, e.key, &s)
-	err = e.call.run(ctx, func() (err error) {
-		e.won, err = e.call.await(ctx, e.key)
-		return err
+	err = e.call.run(ctx, func() error {
+		lease, f := e.call.await(ctx, e.key)
+		e.won = lease
+		return f.err()
 	})
 	return e.won, err
 }
@@ -154,7 +155,7 @@ func (e *candidacy) decline(ctx context.Context, _ *Lease) {
 func (l *Locker) holdPreference(ctx context.Context, key string) (again bool) {
 	s := *l.callDefaults()
 	s.wait, s.failOnOutage, s.mode = -1, false, ModeExclusive
-	if lease, err := l.internalCall(ctx, &s).await(ctx, key); err == nil {
+	if lease, f := l.internalCall(ctx, &s).await(ctx, key); f == nil {
 		select {
 		case <-ctx.Done():
 		case <-lease.Context().Done():
@@ -201,7 +202,7 @@ func labelOf(h Holder) string { return h.Label }
 func ownerOf(h Holder) string { return h.Owner }
 
 // watchHolder is WatchLeader for a call with the settings s. identify selects what it reports of the holder.
-func (l *Locker) watchHolder(ctx context.Context, key string, s *settings, identify func(Holder) string, changed func(string)) error {
+func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, identify func(Holder) string, changed func(string)) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last, known, timeouts := "", false, 0

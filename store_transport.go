@@ -165,7 +165,7 @@ func missesNotifications(s Store) bool {
 
 // notificationState calls the optional method of a [Watcher].
 func notificationState(s Store) (misses bool, advice error) {
-	if watcher, ok := As[interface{ MissesNotifications() (bool, error) }](s); ok {
+	if watcher, ok := As[notificationChecker](s); ok {
 		return watcher.MissesNotifications()
 	}
 	return false, nil
@@ -429,4 +429,9 @@ func (s storeAdapter) ListValues(ctx context.Context, r core.Request, from strin
 func (s storeAdapter) CompleteValues(ctx context.Context, r core.Request, base int64) error {
 	values, _ := As[ValueStore](s.Store)
 	return values.CompleteValues(ctx, fromCore(r), base)
+}
+
+// Stores set RefusedError.served through this hook, because the field is not public API.
+func init() {
+	core.AttachSets = func(rejection error, served core.Fingerprints) { rejection.(*RefusedError).served = served }
 }
