@@ -18,7 +18,7 @@ import (
 // the set on which it is resumed. Each set has a backend, which holds the Locker's state for that set.
 
 // onCurrentSet runs op on the Locker's current set of stores. Every operation that needs a quorum
-// goes through it, so that none has to know about membership changes.
+// goes through it or followStages, so that none has to know about membership changes.
 //
 // If op fails with [ErrNoQuorum] or [ErrMismatch] while the Locker follows a change, the stores may
 // have reached a stage that the Locker has not noticed. onCurrentSet then reads the stage, and

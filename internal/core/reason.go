@@ -40,9 +40,8 @@ import "github.com/quorumlock/quorum/clock"
 //	The rollback ends after a timeout or cancellation in an outage (failureNotice):
 //	  A quorum has since reported a holder                                   FailureHeld
 //
-// Two callers accept FailureNoQuorum only if outage confirms it, because even a slow store may still report a
-// holder. Before its deadline, an attempt otherwise waits for any pending responses. After a cancellation,
-// [Lease.finish] otherwise reports FailureNone.
+// A slow store may still report a holder. Unless [Quorum.outage] confirms FailureNoQuorum, an attempt therefore
+// waits for pending responses until its deadline, and [Lease.finish] reports FailureNone after a cancellation.
 
 // failureReason distinguishes contention, an outage and a configuration mismatch. The failure is
 // contention if a store reported another holder and the contended stores' votes would have

@@ -50,7 +50,7 @@
 // A key admits 1,000 holders and waiters together, which keeps its item within [MaxItemSize].
 // Further acquisitions fail with [ErrFull]. Renewals, releases, conversions and the acquisitions of
 // queued waiters are never rejected for lack of space. The writes of different clients conflict, so a
-// key supports far fewer clients; see docs/stores/writing-a-backend.md.
+// key supports far fewer clients; see docs/reference/performance.md.
 //
 // Clients delete expired values, and locks that have been idle for about ten minutes, in the
 // background. A pass over the store starts about every five minutes, and one in 32 new keys cleans

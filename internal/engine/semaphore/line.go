@@ -15,7 +15,7 @@ import (
 // CountLock is a lease on the count lock. The zero value has no time remaining.
 type CountLock interface{ Remaining() time.Duration }
 
-// Failure says why a call has no slot. The zero value means that the reason is unknown, and is not held.
+// Failure says why a call has no slot. The zero value means that the reason is unknown; its IsHeld returns false.
 type Failure interface {
 	comparable
 	IsHeld() bool
@@ -37,8 +37,8 @@ type LineID struct {
 	FailOnOutage bool
 }
 
-// line holds the calls of one Locker that wait for one semaphore. Only the active calls contact
-// the stores. The others are parked, and share one count lock.
+// line holds the calls of one Locker that wait for one semaphore. Only the active calls request
+// slots. The others are parked, and share one count lock.
 //
 // The number of active calls follows the turnover of the slots. It rises by one whenever a call gets
 // a slot or a local holder gives one up, and falls to one while waiting has no result.
