@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261231030251-67c9b4c58b87
+	github.com/quorumlock/quorum v0.0.0-20261231062332-cab0ff4a10a0
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231030251-67c9b4c58b87
+	github.com/quorumlock/quorum v0.0.0-20261231062332-cab0ff4a10a0
 	modernc.org/sqlite v1.62.0
 )
 
