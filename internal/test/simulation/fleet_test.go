@@ -214,6 +214,8 @@ func (f *fleet) checkWork() {
 	if f.mishap == claimsIgnored {
 		return // such a client does all the work itself
 	}
+	f.state.Lock() // a closing client may still be copying
+	defer f.state.Unlock()
 	allowed := 1.5
 	if f.mishap != noMishap {
 		allowed = 3
