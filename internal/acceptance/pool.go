@@ -18,9 +18,8 @@ func FillPool(t *testing.T, p *testserver.Proxy, send func()) {
 	defer requests.Wait()
 	p.Silence()
 	defer p.Resume()
-	before := p.Traffic().RoundTrips
 	for range connections {
 		requests.Go(send) // ends after Resume
 	}
-	Await(t, "a request on each connection", func() bool { return p.Traffic().RoundTrips >= before+connections })
+	Await(t, "a request on each connection", func() bool { return p.HeldRequests() >= connections })
 }

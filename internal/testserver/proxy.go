@@ -36,6 +36,7 @@ type Proxy struct {
 
 	traffic Traffic
 	open    int // connections of clients
+	blocked int // see HeldRequests
 }
 
 // NewProxy starts a proxy for the server at an address.
@@ -79,11 +80,18 @@ func (p *Proxy) Hold(requests, responses bool) {
 	p.held = [2]bool{requests, responses}
 }
 
+// HeldRequests returns the number of connections on which a client's data awaits Resume.
+func (p *Proxy) HeldRequests() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.blocked
+}
+
 // Resume ends a Silence or a Hold, and forwards the buffered data.
 func (p *Proxy) Resume() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.held = [2]bool{}
+	p.held, p.blocked = [2]bool{}, 0
 	close(p.resume)
 	p.resume = make(chan struct{})
 }
@@ -270,6 +278,9 @@ func (p *Proxy) mayPass(from net.Conn, direction int, cold time.Duration) bool {
 	}
 	p.mu.Lock()
 	held, resume := p.held[direction], p.resume
+	if held && direction == 0 {
+		p.blocked++
+	}
 	p.mu.Unlock()
 	if !held {
 		return true

@@ -135,6 +135,7 @@ func TestResetConnectionsFailOneCall(t *testing.T) {
 	t.Cleanup(transport.CloseIdleConnections)
 	c := client(t, node, func(http.RoundTripper) http.RoundTripper { return transport })
 	s := store(t, c)
+	newClocks(s) // the votes do not expire, however slow the machine is
 	declareNew(t, s)
 	_ = s.Close() // disables background cleanup, whose reads would use up the dead connections
 	first, second := voteRequest("first", owner()), voteRequest("second", owner())
