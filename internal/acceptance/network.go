@@ -3,10 +3,12 @@
 package acceptance
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +79,23 @@ func (c ColdStart) Run(t *testing.T) {
 	})
 }
 
+// renewalCounter counts the calls to a store's Extend method.
+type renewalCounter struct {
+	quorum.Store
+	calls, failed atomic.Int32
+}
+
+func (s *renewalCounter) Unwrap() quorum.Store { return s.Store }
+
+func (s *renewalCounter) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
+	s.calls.Add(1)
+	grant, err := s.Store.Extend(ctx, r)
+	if err != nil {
+		s.failed.Add(1)
+	}
+	return grant, err
+}
+
 // DroppedConnections tests a store on a network that silently drops the traffic of open connections, while new
 // connections work.
 type DroppedConnections struct {
@@ -95,7 +114,8 @@ func (c DroppedConnections) Run(t *testing.T) {
 	var once sync.Once
 	others := Locker(t, c.Other, quorum.TTL(time.Minute), quorum.CallLimit(15*time.Second))
 	Initialize(t, others)
-	locks := Locker(t, c.Store, quorum.TTL(time.Minute), quorum.CallLimit(2*time.Second), quorum.Observe(func(e quorum.Event) {
+	store := &renewalCounter{Store: c.Store}
+	locks := Locker(t, store, quorum.TTL(time.Minute), quorum.CallLimit(2*time.Second), quorum.Observe(func(e quorum.Event) {
 		if e.Kind == quorum.EventWaiting {
 			once.Do(func() { close(waits) })
 		}
@@ -110,15 +130,17 @@ func (c DroppedConnections) Run(t *testing.T) {
 	}
 	all.Wait()
 	c.Forget()
-	calls := 0
-	Await(t, "a successful call", func() bool {
+	// Until a request that has timed out returns, Extend fails without a call to the store.
+	Poll(t, 15*time.Second, "a successful call", func() bool {
 		err := held.Extend(t.Context(), time.Minute)
-		calls++
-		if err != nil && calls == 3 {
+		if store.failed.Load() > 2 {
 			t.Fatalf("the third call still uses a connection that was cut: %v", err)
 		}
 		return err == nil
 	})
+	if store.calls.Load() == 0 {
+		t.Fatal("the renewals bypassed the counter")
+	}
 
 	other, err := others.Acquire(t.Context(), "waited for")
 	if err != nil {
