@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
@@ -11,30 +12,41 @@ import (
 // claimAttempt is one attempt to claim the scans of a recovery. The scans of all other stores in one
 // reading share the attempt, because a client needs all of their results to end the quarantine.
 type claimAttempt struct {
+	begun   atomic.Bool
 	decided chan struct{}
 	ours    bool
 }
 
-// Take implements [ScanClaim].
-func (r *storeRecovery) Take(ctx context.Context) bool {
+// Begin implements [ScanClaim].
+func (r *storeRecovery) Begin() (take func(context.Context) bool) {
 	r.d.Lock()
-	if !r.machine.UsesClaims() {
-		r.d.Unlock()
-		return true
-	}
-	quarantine, waited := r.machine.Quarantine(), r.machine.HasYielded()
-	first := r.claim == nil
-	if first {
+	defer r.d.Unlock()
+	if r.claim == nil && r.machine.Stage() == core.RecoveryReading {
 		r.claim = &claimAttempt{decided: make(chan struct{})}
 	}
-	claim := r.claim
+	attempt := r.claim
+	return func(ctx context.Context) bool { return r.take(ctx, attempt) }
+}
+
+// take reports whether to scan a store for the reading that attempt belongs to. A slow store can respond
+// after that reading has ended, and the result of its scan would then be ignored.
+func (r *storeRecovery) take(ctx context.Context, attempt *claimAttempt) bool {
+	r.d.Lock()
+	ended := attempt == nil || attempt != r.claim
+	usesClaims, quarantine, waited := r.machine.UsesClaims(), r.machine.Quarantine(), r.machine.HasYielded()
 	r.d.Unlock()
-	if first {
-		claim.ours = r.monitor.values.ClaimScan(ctx, r.leaf, quarantine, waited)
-		close(claim.decided)
+	switch {
+	case ended:
+		return false
+	case !usesClaims:
+		return true
 	}
-	<-claim.decided // the first caller's ctx bounds this wait
-	return claim.ours
+	if first := !attempt.begun.Swap(true); first {
+		attempt.ours = r.monitor.values.ClaimScan(ctx, r.leaf, quarantine, waited)
+		close(attempt.decided)
+	}
+	<-attempt.decided // the first caller's ctx bounds this wait
+	return attempt.ours
 }
 
 // Release implements [ScanClaim].
