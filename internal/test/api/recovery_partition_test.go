@@ -24,10 +24,28 @@ func (b *bed) cutOffClient(link fleetLink) {
 	})
 }
 
+const recordedJobs = 20
+
+// recordJobsWithoutSecondStore relies on writes reaching only the fastest quorum.
+func (b *bed) recordJobsWithoutSecondStore() {
+	b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1)
+	b.runJobs(recordedJobs)
+	b.up(1)
+}
+
+// wantJobsRecordedWithoutLastStore makes the first two stores the fastest quorum, and tries the jobs again.
+func (b *bed) wantJobsRecordedWithoutLastStore() {
+	b.t.Helper()
+	b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 2)
+	if ran := b.runJobs(recordedJobs); ran != 0 || b.lossReported() {
+		b.t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
+	}
+}
+
 // The claimant cannot reach the only store that still has the values. A client that reaches every store
 // finishes the recovery before the claimant gives up on that store.
 func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
-	const jobs, maxTTL, scanTime = 20, time.Minute, 100 * time.Millisecond
+	const maxTTL, scanTime = time.Minute, 100 * time.Millisecond
 	for name, c := range map[string]struct{ idle, claimantScan time.Duration }{
 		"the wait ends during the claim": {maxTTL - 3*time.Second, scanTime},
 		"the claim is just in time":      {maxTTL - 13*time.Second, scanTime},
@@ -36,9 +54,7 @@ func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
 				defer time.Sleep(time.Minute)
-				b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1) // writes reach only the fastest quorum
-				b.runJobs(jobs)
-				b.up(1)
+				b.recordJobsWithoutSecondStore()
 				b.restartAndWait(0)
 				time.Sleep(c.idle)
 				go b.cutOffClient(fleetLink{scanTime: c.claimantScan, valueTime: time.Millisecond}) // ends with the recovery
@@ -46,10 +62,7 @@ func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
 				b.fleetClient(fleetLink{scanTime: scanTime, valueTime: time.Millisecond})
 				b.timeUntilComplete(0)
 				time.Sleep(10 * time.Second)
-				b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 2) // the other two are the fastest quorum
-				if ran := b.runJobs(jobs); ran != 0 || b.lossReported() {
-					t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
-				}
+				b.wantJobsRecordedWithoutLastStore()
 			})
 		})
 	}
@@ -60,11 +73,8 @@ func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
 func TestSuccessorThatCannotReachAStoreLosesNoValues(t *testing.T) {
 	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
 		defer time.Sleep(time.Minute)
-		const jobs = 20
 		link := fleetLink{scanTime: 200 * time.Millisecond, valueTime: time.Millisecond}
-		b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1)
-		b.runJobs(jobs)
-		b.up(1)
+		b.recordJobsWithoutSecondStore()
 		b.restartAndWait(0)
 		time.Sleep(time.Hour)
 		job := b.fleetClient(link)
@@ -76,9 +86,29 @@ func TestSuccessorThatCannotReachAStoreLosesNoValues(t *testing.T) {
 		time.Sleep(2900 * time.Millisecond)
 		b.cutOffClient(link)
 		time.Sleep(10 * time.Second)
-		b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 2)
-		if ran := b.runJobs(jobs); ran != 0 || b.lossReported() {
-			t.Errorf("%d jobs ran again; loss reported: %v", ran, b.lossReported())
-		}
+		b.wantJobsRecordedWithoutLastStore()
 	})
+}
+
+// No client fails, but the first is distant. The second finishes before the third gives up on a store only if
+// it does not wait for the first.
+func TestShortMaxTTLLeavesNoTimeToWaitForADistantClient(t *testing.T) {
+	for _, maxTTL := range []time.Duration{3 * time.Second, 4 * time.Second, 7 * time.Second} {
+		t.Run(maxTTL.String(), func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Minute)
+				b.options = []quorum.Option{quorum.TTL(maxTTL), quorum.MaxTTL(maxTTL)}
+				b.recordJobsWithoutSecondStore()
+				b.restart(false, 0)
+				b.status()
+				time.Sleep(maxTTL + 200*time.Millisecond)
+				b.fleetClient(fleetLink{scanTime: 9 * time.Second, valueTime: time.Millisecond})
+				time.Sleep(10 * time.Millisecond)
+				b.fleetClient(fleetLink{scanTime: maxTTL - time.Second, valueTime: time.Millisecond})
+				b.cutOffClient(fleetLink{scanTime: 100 * time.Millisecond, valueTime: time.Millisecond})
+				time.Sleep(20 * time.Second)
+				b.wantJobsRecordedWithoutLastStore()
+			})
+		})
+	}
 }

@@ -31,6 +31,8 @@ type bed struct {
 	spoil  []*storetest.Spoiled // wraps memory
 	memory []*memstore.Store
 
+	options []quorum.Option // of every Locker
+
 	mu     sync.Mutex
 	events []quorum.Event
 }
@@ -63,14 +65,16 @@ func newBed(t *testing.T, n int, s quorum.Strategy, options ...memstore.Option) 
 // locker makes a Locker that is closed at the end of the test.
 func (b *bed) locker(options ...quorum.Option) *quorum.Locker {
 	b.t.Helper()
-	l, err := quorum.New(b.set, append([]quorum.Option{
-		quorum.WithClock(clock.Go()), quorum.Observe(b.observe),
-	}, options...)...)
+	l, err := quorum.New(b.set, b.withDefaults(options)...)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	b.t.Cleanup(func() { _ = l.Close(context.Background()) })
 	return l
+}
+
+func (b *bed) withDefaults(options []quorum.Option) []quorum.Option {
+	return slices.Concat([]quorum.Option{quorum.WithClock(clock.Go()), quorum.Observe(b.observe)}, b.options, options)
 }
 
 func (b *bed) observe(e quorum.Event) {
@@ -217,7 +221,7 @@ func (grantAll) Extend(_ context.Context, r quorum.Request) (quorum.Grant, error
 // lockerOf makes a Locker for another set of the same stores.
 func (b *bed) lockerOf(set *quorum.CombinedStore, options ...quorum.Option) *quorum.Locker {
 	b.t.Helper()
-	l, err := quorum.New(set, append([]quorum.Option{quorum.WithClock(clock.Go()), quorum.Observe(b.observe)}, options...)...)
+	l, err := quorum.New(set, b.withDefaults(options)...)
 	if err != nil {
 		b.t.Fatal(err)
 	}

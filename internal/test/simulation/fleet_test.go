@@ -29,7 +29,7 @@ func drawFleetScenario(r *random, on features) *scenario {
 	for _, f := range on.among([]feature{useAsync, useDrift, useObserver}) {
 		kept[f] = true
 	}
-	ttl := pick(r, shortestTTL, 20*time.Second, 25*time.Second)
+	ttl := pick(r, shortestTTL, 7*time.Second, 20*time.Second, 25*time.Second)
 	sc := &scenario{on: kept, clients: pick(r, 2, 4, 10), maxTTLs: []time.Duration{ttl}, length: time.Minute}
 	stores := 3
 	if sc.clients < 10 { // more clients and stores would exceed busyLimit
@@ -70,6 +70,7 @@ type fleet struct {
 	victim    *process
 	deadline  time.Duration // by when another client must have taken over; 0 once one has
 	scans     int
+	scanned   map[*fleetStore]bool
 	reads     int // of the values in the target
 }
 
@@ -82,6 +83,7 @@ func (s *simulation) runFleet(r, checks *random) {
 		scanTime: pick(r, 10*time.Millisecond, 500*time.Millisecond, 1500*time.Millisecond), shortLived: r.oneIn(3),
 		mishap: pick(r, noMishap, claimantCrashes, claimantExits, claimantFreezes, claimantStalls, claimsIgnored),
 	}
+	f.scanned = map[*fleetStore]bool{}
 	f.countdown = pick(r, map[bool]int{true: 1}, map[bool]int{false: 1 + r.intN(f.values)})
 	s.tracef("SCENARIO %v with %d clients (short-lived: %v), %d values, scans of %v, %v, and %s",
 		s.initial, s.clients, f.shortLived, f.values, f.scanTime, s.on.sorted(), f.mishap)
@@ -162,6 +164,10 @@ func (f *fleet) noteWork(s *fleetStore, scan bool) {
 	defer f.state.Unlock()
 	if scan {
 		f.scans++
+		if f.scanned[s] && f.victim != s.process {
+			f.fail("waste/repeated scan", "%v scans %s again", s.process, storeName(s.id))
+		}
+		f.scanned[s] = true
 	} else {
 		f.reads++
 	}
@@ -210,6 +216,7 @@ func (f *fleet) checkValues() {
 }
 
 // checkWork checks that the fleet did little more than one client would, plus what a mishap can waste.
+// Where every client may scan, noteWork limits each to one scan of a store.
 func (f *fleet) checkWork() {
 	if f.mishap == claimsIgnored {
 		return // such a client does all the work itself
@@ -224,7 +231,7 @@ func (f *fleet) checkWork() {
 	others := len(f.initial.stores.ids()) - 1
 	claimantFailed := f.mishap != noMishap || f.firstClaimant.Load() != f.firstRaiser.Load() // it may have been about to exit
 	allMayScan := claimantFailed && f.shortLived && f.firstClaimant.Load() != nil            // a client that is about to exit does not become the successor
-	timeForClaims := f.initial.maxTTL > core.ScanLimit                                       // see core.Recovery.UsesClaims
+	timeForClaims := f.initial.maxTTL > core.ClaimMargin                                     // otherwise waiting for a claim could lose values
 	tooManyScans := timeForClaims && !allMayScan && float64(f.scans) > allowed*float64(others)
 	tooManyCopies := float64(f.reads) > max(allowed*float64(f.values), float64(f.values+batch))
 	if tooManyScans || tooManyCopies {
