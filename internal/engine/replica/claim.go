@@ -22,12 +22,9 @@ type claim struct {
 	Age     time.Duration `json:"age,omitempty"`     // copy only: how long the claimant has been copying or waiting
 }
 
-const (
-	claimPeriod = core.ClaimPeriod
-	// claimSkew is how far a claimant's clock may be ahead. A claim with more than claimPeriod+claimSkew
-	// left is ignored, because it could block other clients indefinitely after a crash.
-	claimSkew = time.Second
-)
+// claimSkew is how far a claimant's clock may be ahead. A claim with more than core.ClaimPeriod+claimSkew
+// left is ignored, because it could block other clients indefinitely after a crash.
+const claimSkew = time.Second
 
 var (
 	errClaimed   = errors.New("another client is recovering the store")
@@ -36,7 +33,7 @@ var (
 
 func (c claim) valid() bool {
 	left := time.Until(c.Until)
-	return left > 0 && left <= claimPeriod+claimSkew
+	return left > 0 && left <= core.ClaimPeriod+claimSkew
 }
 
 // setClaim records a claim on a task, and removes the claims that have expired.

@@ -28,7 +28,7 @@ func (c *copyClaim) yieldsTo(r record) bool {
 	other := r.Claims[c.task]
 	muchFaster := slowFactor*c.latency+slowMargin < other.Latency
 	// Without this rule, a series of short-lived clients that never release the claim could starve a long-lived one.
-	muchOlder := time.Since(c.since) > claimPeriod && other.Age < claimPeriod/2
+	muchOlder := time.Since(c.since) > core.ClaimPeriod && other.Age < core.ClaimPeriod/2
 	return other.By != c.id && other.valid() && !muchFaster && !muchOlder
 }
 
@@ -36,7 +36,7 @@ func (c *copyClaim) yieldsTo(r record) bool {
 func (c *copyClaim) put(r *record, latency time.Duration) {
 	c.held = !c.yieldsTo(*r)
 	if c.held {
-		r.setClaim(c.task, claim{By: c.id, Until: time.Now().Add(claimPeriod), Latency: latency, Age: time.Since(c.since)})
+		r.setClaim(c.task, claim{By: c.id, Until: time.Now().Add(core.ClaimPeriod), Latency: latency, Age: time.Since(c.since)})
 	}
 }
 

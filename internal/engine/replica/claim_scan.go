@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/core"
 )
 
 // ClaimScan claims the scans that end a quarantine of a store, and returns false if this client should
@@ -32,7 +34,7 @@ func (w *Worker) ClaimScan(ctx context.Context, store int, quarantine string, wa
 		case mustWait, last.valid(), last.Turn >= turns:
 			return errUnchanged
 		default:
-			r.setClaim(quarantine, claim{By: id, Until: time.Now().Add(claimPeriod), Turn: last.Turn + 1, Awaited: last.Awaited})
+			r.setClaim(quarantine, claim{By: id, Until: time.Now().Add(core.ClaimPeriod), Turn: last.Turn + 1, Awaited: last.Awaited})
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/core/register"
 )
 
@@ -40,7 +41,7 @@ func (f *fixture) client(latency time.Duration) (*Set, *atomic.Int64) {
 func (f *fixture) abandonClaim(t *testing.T, ahead time.Duration) {
 	r := restoration{Set: &f.Set, states: f.survey(t.Context()), targets: []int{0}}
 	_, err := updateRecord(t.Context(), f.target, func(rec *record) error {
-		rec.Claims = map[string]claim{r.task(): {By: "crashed", Until: time.Now().Add(claimPeriod + ahead)}}
+		rec.Claims = map[string]claim{r.task(): {By: "crashed", Until: time.Now().Add(core.ClaimPeriod + ahead)}}
 		return nil
 	})
 	if err != nil {
@@ -77,7 +78,7 @@ func TestAbandonedClaimDelaysTheCopyBrieflyWhateverItsClock(t *testing.T) {
 			f.abandonClaim(t, ahead)
 			start := time.Now()
 			f.mustRestore(t, 2)
-			if took := time.Since(start); took > 5*time.Second || (ahead == 0 && took < claimPeriod) {
+			if took := time.Since(start); took > 5*time.Second || (ahead == 0 && took < core.ClaimPeriod) {
 				t.Errorf("with a clock that is %v ahead, the copy began after %v", ahead, took)
 			}
 		})
