@@ -79,21 +79,17 @@ func (c ColdStart) Run(t *testing.T) {
 	})
 }
 
-// renewalCounter counts the calls to a store's Extend method.
+// renewalCounter counts the completed calls to a store's Extend method.
 type renewalCounter struct {
 	quorum.Store
-	calls, failed atomic.Int32
+	returned atomic.Int32
 }
 
 func (s *renewalCounter) Unwrap() quorum.Store { return s.Store }
 
 func (s *renewalCounter) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	s.calls.Add(1)
-	grant, err := s.Store.Extend(ctx, r)
-	if err != nil {
-		s.failed.Add(1)
-	}
-	return grant, err
+	defer s.returned.Add(1)
+	return s.Store.Extend(ctx, r)
 }
 
 // DroppedConnections tests a store on a network that silently drops the traffic of open connections, while new
@@ -130,17 +126,17 @@ func (c DroppedConnections) Run(t *testing.T) {
 	}
 	all.Wait()
 	c.Forget()
-	// Until a request that has timed out returns, Extend fails without a call to the store.
-	Poll(t, 15*time.Second, "a successful call", func() bool {
+	var calls int32
+	Await(t, "a successful call", func() bool {
+		// Lease.Extend can time out just before the store's request returns, and fails immediately until then.
+		eventually(time.Second, func() bool { return store.returned.Load() >= calls })
 		err := held.Extend(t.Context(), time.Minute)
-		if store.failed.Load() > 2 {
+		calls++
+		if err != nil && calls == 3 {
 			t.Fatalf("the third call still uses a connection that was cut: %v", err)
 		}
 		return err == nil
 	})
-	if store.calls.Load() == 0 {
-		t.Fatal("the renewals bypassed the counter")
-	}
 
 	other, err := others.Acquire(t.Context(), "waited for")
 	if err != nil {
