@@ -29,10 +29,14 @@ type fleetLink struct {
 var errKilled = errors.New("the process was killed")
 
 func (s *fleetLink) travel(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-		return ctx.Err()
+	if d > 0 { // selecting on an expired timer in virtual time can crash the race detector
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
 	}
 	if s.killed != nil && s.killed.Load() {
 		return errKilled

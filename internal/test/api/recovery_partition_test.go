@@ -26,7 +26,7 @@ func (b *bed) cutOffClient(link fleetLink) {
 
 const recordedJobs = 20
 
-// recordJobsWithoutSecondStore relies on writes reaching only the fastest quorum.
+// recordJobsWithoutSecondStore runs jobs while the second store is too slow to receive their records.
 func (b *bed) recordJobsWithoutSecondStore() {
 	b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1)
 	b.runJobs(recordedJobs)
@@ -90,8 +90,8 @@ func TestSuccessorThatCannotReachAStoreLosesNoValues(t *testing.T) {
 	})
 }
 
-// No client fails, but the first is distant. The second finishes before the third gives up on a store only if
-// it does not wait for the first.
+// A distant client starts to scan first. If a nearby client waited for it, a partitioned client would give
+// up on the store that has the values before either had finished.
 func TestShortMaxTTLLeavesNoTimeToWaitForADistantClient(t *testing.T) {
 	for _, maxTTL := range []time.Duration{3 * time.Second, 4 * time.Second, 7 * time.Second} {
 		t.Run(maxTTL.String(), func(t *testing.T) {

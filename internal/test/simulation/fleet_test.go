@@ -216,7 +216,7 @@ func (f *fleet) checkValues() {
 }
 
 // checkWork checks that the fleet did little more than one client would, plus what a mishap can waste.
-// Where every client may scan, noteWork limits each to one scan of a store.
+// In addition, noteWork limits each client except the victim to one scan of each store.
 func (f *fleet) checkWork() {
 	if f.mishap == claimsIgnored {
 		return // such a client does all the work itself
