@@ -124,7 +124,7 @@ func compareWithRedlock(own, redlock *outcome) string {
 func (s *size) ttlFor(pause time.Duration) time.Duration {
 	usable := 1 - core.DefaultDriftRate
 	if s.renewEvery == 0 {
-		usable -= core.DefaultRenewEvery(time.Hour).Hours() // as a fraction of the TTL
+		usable -= float64(core.DefaultRenewEvery(core.DefaultTTL)) / float64(core.DefaultTTL)
 	}
 	needed := pause + s.renewEvery + 2*(s.latency+s.jitter)
 	return time.Duration(math.Ceil(needed.Seconds()/usable)) * time.Second
