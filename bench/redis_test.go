@@ -79,7 +79,7 @@ func redisContention(b *testing.B, r *report) (separate *setting) {
 	}, "Contenders", "Library")
 	measure := func(name string, clients int) (t *setting) {
 		b.Run(name, func(b *testing.B) {
-			t = start(b, 3, 0).contended(headlineRows, 64, clients, planned(2, 3*time.Second))
+			t = start(b, 3, 0).contended(headlineRows, 64, clients, planned(3, 3*time.Second))
 			out.addSetting(name, t)
 		})
 		return t
