@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231062332-cab0ff4a10a0
+	github.com/quorumlock/quorum v0.0.0-20261231093646-6cf57c4ff678
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

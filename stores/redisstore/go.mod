@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231062332-cab0ff4a10a0
+	github.com/quorumlock/quorum v0.0.0-20261231093646-6cf57c4ff678
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
