@@ -83,6 +83,9 @@ const shortQuarantine = 20 * time.Second
 
 // measureRecovery restarts one Redis server without its data, while each client takes a free lock once a
 // second. It measures until the server has all values again and no scan is running.
+//
+// For a short time every five minutes, the clock is past the servers' token step, and a recovery needs no scan.
+// Repeat a run that reports none.
 func (f *fleet) measureRecovery(clients, unrelated, values int) {
 	all := f.processes(clients, quorum.MaxTTL(shortQuarantine), quorum.TTL(shortQuarantine))
 	f.addUnrelated(unrelated)
@@ -99,11 +102,10 @@ func (f *fleet) measureRecovery(clients, unrelated, values int) {
 	})
 	f.nodes[0].RestartEmpty()
 	f.measure("recovery", func() int {
-		first := f.countServers()["scans"]
 		acceptance.Poll(f, 3*time.Minute, "the server to recover", func() bool {
 			before := f.countServers()["scans"]
 			time.Sleep(250 * time.Millisecond)
-			return before > first && f.countServers()["scans"] == before && f.redis[0].HExists(f.Context(), "{quorum}:values", "").Val()
+			return f.countServers()["scans"] == before && f.redis[0].HExists(f.Context(), "{quorum}:values", "").Val()
 		})
 		return 1
 	})
