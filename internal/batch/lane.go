@@ -9,7 +9,8 @@ import (
 )
 
 // Lane batches the requests that one [Caller] sends to a store. It has one batch in flight, or two while
-// the first is [Overdue]. It is safe for concurrent use. Its fields must not change after the first call to Do.
+// the first is [Overdue] or the store has an idle connection. It is safe for concurrent use. Its fields must
+// not change after the first call to Do.
 type Lane[Q, R any] struct {
 	// Send, MaxSize and Compatible are as in [Batcher].
 	Send       func(ctx context.Context, calls []*Call[Q, R])
@@ -20,6 +21,8 @@ type Lane[Q, R any] struct {
 	Timeout, RoundTrip time.Duration
 	// HasSpare reports whether the store can afford a connection for a second batch. It must not block.
 	HasSpare func() bool
+	// Idle, if set, lends a waiter a connection for a second batch before the first is overdue.
+	Idle *Lender
 	// Repeat, if set, is like Send for copies of the calls of an overdue batch, so that a dead connection does
 	// not block all of its keys. Its errors are ignored. The first batch continues, because the server may only
 	// be slow. AllowRepeat selects the calls, before any of them returns. It must not block.
@@ -35,6 +38,7 @@ type Lane[Q, R any] struct {
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
 	doubled []*laneFlight[Q, R] // the batches in flight that have a repeat, and those repeats
 	claims  int                 // on the second connection; see ClaimSecond
+	endLoan func()              // set while the second batch uses a connection of Idle
 	fastest time.Duration       // unlike an average, not raised by blocked requests
 	timer   *time.Timer         // runs while hasWork is true
 }
@@ -160,6 +164,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		l.active = l.active[1:]
 		return 0
 	case age < overdue:
+		l.startOnIdle(overdue)
 		return overdue - age
 	case len(l.active) > 1 || l.claims > 0 || !l.HasSpare():
 	case !l.settled:
@@ -172,6 +177,32 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		l.start(oldest.unresolved()) // another request for the same row would block the second connection too
 	}
 	return min(overdue, Stalled(l.Timeout)-age) // nothing signals a change of HasSpare
+}
+
+// startOnIdle sends a waiter's queued calls as a second batch, if it can borrow a connection. Its turn then
+// does not wait behind a blocked poll. Regular use also keeps the pool from pinging that connection first
+// when the other one has died. l.mu must be held.
+func (l *Lane[Q, R]) startOnIdle(overdue time.Duration) {
+	secondIsFree := len(l.active) == 1 && l.claims == 0 && l.endLoan == nil
+	waiterIsNext := len(l.queue) > 0 && OriginOf(l.queue[0].ctx).IsKnownToWait()
+	if l.Idle == nil || !secondIsFree || !waiterIsNext || !l.HasSpare() {
+		return
+	}
+	l.endLoan = l.Idle.lend(overdue)
+	if l.endLoan != nil {
+		l.start(l.active[0].unresolved())
+	}
+	if len(l.active) == 1 {
+		l.returnLoan()
+	}
+}
+
+// returnLoan reports that the lane needs only one connection again. l.mu must be held.
+func (l *Lane[Q, R]) returnLoan() {
+	if l.endLoan != nil {
+		l.endLoan()
+		l.endLoan = nil
+	}
 }
 
 // start sends a batch of queued calls, if any has a key that is not among those of except. l.mu must be held.
@@ -212,6 +243,7 @@ func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call
 	send(f.ctx, f.calls)
 	l.update(func() {
 		f.resolve()
+		l.returnLoan()
 		if took := time.Since(f.began); f.calls[0].Err == nil && (l.fastest == 0 || took < l.fastest) {
 			l.fastest = took
 		}

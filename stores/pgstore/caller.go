@@ -26,7 +26,7 @@ func (s *Store) laneOf(ctx context.Context, caller *batch.Caller, o *operation) 
 		return &batch.Lane[*operation, reply]{
 			Send: s.sendAtLeastOne, Compatible: compatible, MaxSize: maxBatch, Drop: dropSurplus,
 			AllowRepeat: s.duplicates.allow, Repeat: s.sendBatch, // which skips locked rows
-			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare,
+			Timeout: o.Limit, RoundTrip: batch.OriginOf(ctx).RoundTrip, HasSpare: s.hasSpare, Idle: &s.lender,
 		}
 	})
 }
