@@ -164,7 +164,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 		l.active = l.active[1:]
 		return 0
 	case age < overdue:
-		l.startOnIdle(overdue)
+		l.startOnIdle()
 		return overdue - age
 	case len(l.active) > 1 || l.claims > 0 || !l.HasSpare():
 	case !l.settled:
@@ -180,15 +180,15 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 }
 
 // startOnIdle sends a waiter's queued calls as a second batch, if it can borrow a connection. Its turn then
-// does not wait behind a blocked poll. Regular use also keeps the pool from pinging that connection first
-// when the other one has died. l.mu must be held.
-func (l *Lane[Q, R]) startOnIdle(overdue time.Duration) {
+// does not wait behind a blocked poll. Regular use also spares that connection the pool's ping, which would
+// delay a turn after the other one has died. l.mu must be held.
+func (l *Lane[Q, R]) startOnIdle() {
 	secondIsFree := len(l.active) == 1 && l.claims == 0 && l.endLoan == nil
 	waiterIsNext := len(l.queue) > 0 && OriginOf(l.queue[0].ctx).IsKnownToWait()
 	if l.Idle == nil || !secondIsFree || !waiterIsNext || !l.HasSpare() {
 		return
 	}
-	l.endLoan = l.Idle.lend(overdue)
+	l.endLoan = l.Idle.lend()
 	if l.endLoan != nil {
 		l.start(l.active[0].unresolved())
 	}

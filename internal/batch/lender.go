@@ -6,58 +6,72 @@ import (
 	"time"
 )
 
-// Lender lends a store's idle connection to one [Lane] at a time. A request that would have used that
-// connection waits for it, which is faster than opening another. It is safe for concurrent use.
+// Lender lends a store's idle connection to one [Lane] at a time. A request that needs that connection
+// waits briefly for it instead of opening another. It is safe for concurrent use.
 type Lender struct {
 	// Stats counts the store's connections. It must not block.
 	Stats func() (idle, busy int)
 
-	mu        sync.Mutex
-	loan      context.Context // done once the connection is returned or overdue; nil once it is returned
-	reclaimed bool            // a request is about to take the connection
+	mu       sync.Mutex
+	loan     *loan // nil if nothing is lent
+	reserved int   // connections that requests are about to take, which Stats may still count as idle
 }
 
-// lend starts a loan that is overdue after d. It returns nil if no connection is available.
-func (l *Lender) lend(d time.Duration) (end func()) {
+type loan struct {
+	began   time.Time
+	ended   chan struct{}
+	awaited bool // only one request waits, because the lane returns only one connection
+}
+
+// lend starts a loan, or returns nil if no connection is available.
+func (l *Lender) lend() (end func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if idle, _ := l.Stats(); idle == 0 || l.loan != nil || l.reclaimed {
+	if idle, _ := l.Stats(); idle <= l.reserved || l.loan != nil {
 		return nil
 	}
-	loan, cancel := context.WithTimeout(context.Background(), d)
-	l.loan = loan
+	l.loan = &loan{began: time.Now(), ended: make(chan struct{})}
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		close(l.loan.ended)
 		l.loan = nil
-		cancel()
 	}
 }
 
-// Reclaim precedes each request for a connection. If a lane has both of the store's connections, it waits
-// until the loan has ended or is overdue. Nothing is lent again until done is called. Only one request
-// waits, because any others need new connections in any case.
-func (l *Lender) Reclaim(ctx context.Context) (done func()) {
-	l.mu.Lock()
-	if l.loan == nil || l.reclaimed || !l.laneHasAll() {
-		l.mu.Unlock()
-		return func() {}
+// Reserve precedes each request for a connection. If a loan would make the store open a third one, it
+// waits until the loan has ended or is [Stalled] for a request with the given timeout.
+func (l *Lender) Reserve(ctx context.Context, timeout time.Duration) {
+	awaited := l.addReservation()
+	if awaited == nil {
+		return
 	}
-	l.reclaimed = true
-	ended := l.loan.Done()
-	l.mu.Unlock()
 	select {
-	case <-ended:
+	case <-awaited.ended:
+	case <-time.After(Stalled(timeout) - time.Since(awaited.began)):
 	case <-ctx.Done():
 	}
-	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.reclaimed = false
-	}
 }
 
-func (l *Lender) laneHasAll() bool {
+// addReservation returns the loan for which the request must wait, or nil.
+func (l *Lender) addReservation() *loan {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reserved++
+	if l.loan == nil || l.loan.awaited {
+		return nil
+	}
 	idle, busy := l.Stats()
-	return idle == 0 && busy <= 2
+	if needsThird := idle < l.reserved && idle+busy == 2; !needsThird {
+		return nil
+	}
+	l.loan.awaited = true
+	return l.loan
+}
+
+// Done follows each call to Reserve, once the request has a connection or has failed.
+func (l *Lender) Done() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reserved--
 }

@@ -13,8 +13,9 @@ const poolRoundTrip = 10 * time.Millisecond
 
 // growingPool opens a connection whenever none is idle. Its lane's requests are their own durations.
 type growingPool struct {
-	lane  Lane[time.Duration, struct{}]
-	calls sync.WaitGroup
+	lane     Lane[time.Duration, struct{}]
+	calls    sync.WaitGroup
+	checkout time.Duration // how long a request needs to take a connection
 
 	mu         sync.Mutex
 	open, busy int
@@ -48,10 +49,11 @@ func (p *growingPool) addBusy(n int) {
 // use occupies a connection for d, and returns how long it has waited for it.
 func (p *growingPool) use(ctx context.Context, d time.Duration) time.Duration {
 	began := time.Now()
-	done := p.lane.Idle.Reclaim(ctx)
-	p.addBusy(1)
-	done()
+	p.lane.Idle.Reserve(ctx, time.Second)
 	waited := time.Since(began)
+	time.Sleep(p.checkout)
+	p.addBusy(1)
+	p.lane.Idle.Done()
 	time.Sleep(d)
 	p.addBusy(-1)
 	return waited
@@ -111,13 +113,13 @@ func TestRenewalsGetTheLentConnectionWhilePollsKeepArriving(t *testing.T) {
 	})
 }
 
-func TestRenewalStopsWaitingForAnOverdueLoan(t *testing.T) {
+func TestRenewalStopsWaitingForAStalledLoan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newGrowingPool(t, 2)
 		p.poll(t, "a", time.Second)
 		p.poll(t, "b", time.Second)
 		p.calls.Go(func() {
-			if waited, want := p.use(t.Context(), 0), Overdue(poolRoundTrip, time.Second); waited != want {
+			if waited, want := p.use(t.Context(), 0), Stalled(time.Second); waited != want {
 				t.Errorf("the first renewal waited for %v, want %v", waited, want)
 			}
 		})
@@ -126,5 +128,68 @@ func TestRenewalStopsWaitingForAnOverdueLoan(t *testing.T) {
 			t.Errorf("the second renewal waited for %v, want no wait", waited)
 		}
 		p.calls.Wait()
+	})
+}
+
+func TestRenewalBesideTwoPollsOpensNoConnection(t *testing.T) {
+	for name, c := range map[string]struct {
+		order          []string
+		checkout, took time.Duration
+	}{
+		"slow server":                 {[]string{"a", "b", "renewal"}, 0, 10 * poolRoundTrip},
+		"simultaneous, renewal first": {[]string{"renewal", "a", "b"}, time.Microsecond, poolRoundTrip},
+		"simultaneous, renewal last":  {[]string{"a", "b", "renewal"}, time.Microsecond, poolRoundTrip},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newGrowingPool(t, 2)
+				p.checkout = c.checkout
+				for _, request := range c.order {
+					if request == "renewal" {
+						p.calls.Go(func() { p.use(t.Context(), c.took) })
+						synctest.Wait()
+					} else {
+						p.poll(t, request, c.took)
+					}
+				}
+				p.calls.Wait()
+				if open, _ := p.stats(); open != 2 {
+					t.Errorf("the pool has %d connections, want 2", open)
+				}
+			})
+		})
+	}
+}
+
+func TestLaneLeavesAnIdleConnectionThatOthersNeed(t *testing.T) {
+	for name, prepare := range map[string]func(context.Context, *growingPool){
+		"claimed":           func(ctx context.Context, p *growingPool) { p.lane.ClaimSecond(ctx) },
+		"lent to another":   func(_ context.Context, p *growingPool) { p.lane.Idle.lend() },
+		"kept by the store": func(_ context.Context, p *growingPool) { p.lane.HasSpare = func() bool { return false } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newGrowingPool(t, 2)
+				prepare(t.Context(), p)
+				p.poll(t, "a", poolRoundTrip)
+				p.poll(t, "b", poolRoundTrip)
+				if _, busy := p.stats(); busy != 1 {
+					t.Errorf("%d requests are in flight, want 1", busy)
+				}
+			})
+		})
+	}
+}
+
+func TestCanceledRequestDoesNotWaitForALoan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newGrowingPool(t, 2)
+		p.poll(t, "a", time.Second)
+		p.poll(t, "b", time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if waited := p.use(ctx, 0); waited != 0 {
+			t.Errorf("the request waited for %v, want no wait", waited)
+		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 // This file sends the requests of one [batch.Caller] through a [batch.Lane]. A call that waits for all
 // slots of a semaphore would otherwise open a connection for each.
 
-// callerOf returns the caller whose connection o shares, or nil. A renewal never queues behind its requests.
+// callerOf returns the caller whose connection o shares, or nil. A renewal never joins that caller's batches.
 func (s *Store) callerOf(ctx context.Context, o *operation) *batch.Caller {
 	if o.verb == quorum.VerbExtend || !s.fitsBatch(o) {
 		return nil

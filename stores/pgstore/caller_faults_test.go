@@ -8,19 +8,40 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
 func TestLockedRowDoesNotDelayTheHandoverOfAnotherSlot(t *testing.T) {
 	t.Parallel()
 	s, schema, _ := fresh(t)
+	passLockedRow(t, s, schema, batch.Origin{Caller: new(batch.Caller)})
+}
+
+func TestWaiterWithAnIdleConnectionPassesALockedRowBeforeItIsOverdue(t *testing.T) {
+	t.Parallel()
+	_, schema, _ := fresh(t)
+	p := pool(t, shared(t).URL())
+	openTwo := func(*pgxpool.Conn) error { return p.Ping(t.Context()) }
+	if err := p.AcquireFunc(t.Context(), openTwo); err != nil {
+		t.Fatal(err)
+	}
+	waiter := batch.Origin{Caller: new(batch.Caller), WaitEnded: t.Context().Done(), RoundTrip: time.Hour}
+	passLockedRow(t, store(t, p, pgstore.Schema(schema)), schema, waiter)
+}
+
+// passLockedRow acquires and releases a slot while the same caller's request for another waits for its row.
+func passLockedRow(t *testing.T, s *pgstore.Store, schema string, origin batch.Origin) {
+	t.Helper()
 	admin := pool(t, shared(t).URL())
 	earlier := newRequest("k#1", owner())
 	mustAcquire(t, s, earlier)
 	mustRelease(t, s, earlier)
 	holdLocks(t, admin, "select from "+schema+".lock where name = 'k#1' for update")
 
-	ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), 30*time.Second)
+	ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), 30*time.Second)
 	var blocked sync.WaitGroup
 	defer func() { cancel(); blocked.Wait() }()
 	locked, free := newRequest("k#1", owner()), newRequest("k#2", owner())

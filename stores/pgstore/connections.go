@@ -20,7 +20,8 @@ const (
 // connections but keeps serving open ones, so it then waits for one of those.
 // limit is the call's timeout, or 0.
 func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) {
-	defer s.lender.Reclaim(ctx)()
+	s.lender.Reserve(ctx, timeLeft(ctx, limit))
+	defer s.lender.Done()
 	c, err := s.responsiveConn(ctx, limit)
 	for end := uptime() + connectLimit; strings.HasPrefix(stateOf(err), "28") && uptime() < end; {
 		if idle, busy := s.db.stats(); idle > 0 {

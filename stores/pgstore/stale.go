@@ -63,13 +63,18 @@ func keepOne(first, second connResult) (conn, error) {
 // pingPatience returns half of the time that a call has. A ping that takes longer leaves too little
 // time for the request, so a distant server that can serve calls costs no additional connection.
 func pingPatience(ctx context.Context, limit time.Duration) time.Duration {
+	return timeLeft(ctx, limit) / 2
+}
+
+// timeLeft returns the time that a call has. limit is its timeout, or 0.
+func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
 	if limit <= 0 {
 		limit = connectLimit
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline))
 	}
-	return limit / 2
+	return limit
 }
 
 // bypassIdle returns a connection that is new or has just responded. The idle connections were
