@@ -17,6 +17,9 @@ type Lender struct {
 	reserved int   // connections that requests are about to take, which Stats may still count as idle
 }
 
+// idlePoll is the interval of checks for an idle connection, whose return a pool does not signal.
+const idlePoll = 5 * time.Millisecond
+
 type loan struct {
 	began   time.Time
 	ended   chan struct{}
@@ -40,16 +43,23 @@ func (l *Lender) lend() (end func()) {
 }
 
 // Reserve precedes each request for a connection. If a loan would make the store open a third one, it
-// waits until the loan has ended or is [Stalled] for a request with the given timeout.
+// waits until a connection is free, or the loan is [Stalled] for a request with the given timeout. Giving up
+// sooner would help if both connections were dead, but connecting to a slow server takes longer than waiting.
 func (l *Lender) Reserve(ctx context.Context, timeout time.Duration) {
 	awaited := l.addReservation()
 	if awaited == nil {
 		return
 	}
-	select {
-	case <-awaited.ended:
-	case <-time.After(Stalled(timeout) - time.Since(awaited.began)):
-	case <-ctx.Done():
+	ctx, cancel := context.WithDeadline(ctx, awaited.began.Add(Stalled(timeout)))
+	defer cancel()
+	for idle := 0; idle == 0; idle, _ = l.Stats() {
+		select {
+		case <-awaited.ended:
+			return
+		case <-ctx.Done():
+			return
+		case <-time.After(idlePoll):
+		}
 	}
 }
 

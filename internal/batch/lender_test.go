@@ -124,7 +124,7 @@ func TestRenewalStopsWaitingForAStalledLoan(t *testing.T) {
 			}
 		})
 		synctest.Wait()
-		if waited := p.use(t.Context(), 0); waited != 0 {
+		if waited := p.use(t.Context(), time.Second); waited != 0 {
 			t.Errorf("the second renewal waited for %v, want no wait", waited)
 		}
 		p.calls.Wait()
@@ -190,6 +190,21 @@ func TestCanceledRequestDoesNotWaitForALoan(t *testing.T) {
 		cancel()
 		if waited := p.use(ctx, 0); waited != 0 {
 			t.Errorf("the request waited for %v, want no wait", waited)
+		}
+	})
+}
+
+// The borrower itself waits if another request has taken the idle connection first.
+func TestWaitForALoanEndsWhenAnyConnectionIsIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newGrowingPool(t, 2)
+		p.poll(t, "a", time.Second)
+		endLoan := p.lane.Idle.lend()
+		defer endLoan()
+		p.calls.Go(func() { p.use(t.Context(), poolRoundTrip) })
+		synctest.Wait()
+		if waited := p.use(t.Context(), 0); waited > 2*poolRoundTrip {
+			t.Errorf("the borrower waited for %v, although a connection was idle after %v", waited, poolRoundTrip)
 		}
 	})
 }
