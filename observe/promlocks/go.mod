@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261231131734-0fe60d0a5ba2
+	github.com/quorumlock/quorum v0.0.0-20261231134014-5197fec163d6
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231131734-0fe60d0a5ba2
+	github.com/quorumlock/quorum v0.0.0-20261231134014-5197fec163d6
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
