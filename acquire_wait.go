@@ -159,7 +159,7 @@ func (l *Lease) holder(now clock.Instant) (label string, left time.Duration) {
 // queuePosition returns the lease's position in the stores' queues, or 0 if unknown. It uses the maximum,
 // because a store that lost its queue reports too early a position.
 func (l *Lease) queuePosition() (position int) {
-	if !l.backend().queues || !l.settings.queues() {
+	if !l.backend().queues || !l.settings.queues() || l.machine.Postponed() {
 		return 0
 	}
 	for i := range l.backend().set.members {
@@ -208,7 +208,10 @@ func (l *Lease) noteEndedHold(now clock.Instant) {
 
 // followEndedHold tells a new lease about a hold of its key that has just ended.
 func (l *Lease) followEndedHold(now clock.Instant) {
-	if took, found := l.backend().endedHolds.Find(now, l.Key()); found {
+	if ended, took, found := l.backend().endedHolds.Find(now, l.Key()); found {
 		l.machine.FollowHold(took)
+		if !l.settings.queuesAtOnce {
+			l.machine.PostponeIfLooping(now, ended)
+		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // This file times the polls of a waiter that a store cannot notify; see [Response.Silent]. The waiter
-// stays in the queue. Outside it, the waiter would be rejected for as long as others are queued, and a
-// writer would never stop the arrival of readers.
+// stays in the queue once it has joined (see lease_postpone.go). Outside it, the waiter would be rejected
+// for as long as others are queued, and a writer would never stop the arrival of readers.
 //
 // The pause between polls is a fraction of the expected wait. A handover is then late by a fraction of
 // a hold, and a long wait costs few more requests than with notifications. Such a pause can outlast a
@@ -119,6 +119,15 @@ func (l *Lease) testEntry(now clock.Instant, i int, status placeStatus, a Respon
 	if a.Silent && status == placeBehind && involvesReaders {
 		entry.tested = entry.tested.With(i)
 	}
+}
+
+// pollRequestsVote reports whether a poll is due that should also request the vote, which saves a request
+// if the turn has come. With several stores, that could take some votes while the lock is held elsewhere.
+func (l *Lease) pollRequestsVote(now clock.Instant) bool {
+	p, m := &l.queue.places[0], &l.q.members[0]
+	onlyStoreIsSilent := len(l.q.members) == 1 && p.pace.known
+	waitsInQueue := m.queued && !m.busy && l.lastFailure == FailureHeld
+	return onlyStoreIsSilent && waitsInQueue && now >= p.pollAt
 }
 
 // FollowHold tells a lease that has not started how long its client has just held the key. The waiters

@@ -74,7 +74,7 @@ func (l *Lease) keep() time.Duration {
 
 // refreshEntry sets the entry and turn durations for subsequent requests.
 func (l *Lease) refreshEntry(now clock.Instant) {
-	if !l.cfg.Queues {
+	if !l.q.usesQueues() {
 		return
 	}
 	l.q.entry.keep, l.q.entry.claim = l.keep(), l.claim()
@@ -119,7 +119,7 @@ func (l *Lease) ensureQueue() {
 
 // mayQueue reports whether the lease is still trying to acquire the lock, from stores that keep queues.
 func (l *Lease) mayQueue() bool {
-	return l.cfg.Queues && (l.stage == StageWaiting || l.stage == StageAcquiring)
+	return l.q.usesQueues() && (l.stage == StageWaiting || l.stage == StageAcquiring)
 }
 
 // inQueue reports whether the lease is waiting in the queues rather than backing off.
@@ -235,6 +235,10 @@ func (l *Lease) settleQueue(now clock.Instant) {
 	case l.mayLinger(now) && l.cfg.Rule.Met(w.nextUp&^w.ready):
 		w.lingered, l.q.lingers = true, true
 		l.startTurn(now, w.nextUp&^w.ready, w.maxCounter)
+		return
+	case l.pollRequestsVote(now):
+		w.failedTurns, l.q.lingers = 0, false // a rejection is expected, and needs no backoff
+		l.startTurn(now, Full(1), 0)
 		return
 	}
 	l.checkLoneTurn(now)

@@ -60,7 +60,12 @@ type queueEntry struct {
 	// tested has the stores whose next poll omits the ticket. Such a store responds with another ticket
 	// if it has dropped the entry.
 	tested Mask
+	// postponed makes the lease wait as if the stores had no queues; see lease_postpone.go.
+	postponed bool
 }
+
+// usesQueues reports whether a rejected lease waits in the stores' queues.
+func (q *Quorum) usesQueues() bool { return q.cfg.Queues && !q.entry.postponed }
 
 // waitKind returns the wait mode for a new request to a store. Only the first store queried may
 // assign a ticket. Otherwise a waiter could rank differently in different stores, and two waiters
@@ -68,7 +73,7 @@ type queueEntry struct {
 func (q *Quorum) waitKind(m *member) WaitKind {
 	firstRequest := q.attempt == 1 && q.requestedCount == 1 && q.order() != AllAtOnce
 	switch {
-	case !q.cfg.Queues:
+	case !q.usesQueues():
 		return q.cfg.Request.Wait
 	case m.queueOnly:
 		return WaitQueue
@@ -91,7 +96,8 @@ func (q *Quorum) addQueueFields(i int, r *Request) {
 	if q.lingers && r.Wait == WaitTake && m.queued {
 		r.Linger = q.lingerLimit(r.Limit)
 	}
-	testsEntry := r.Wait == WaitQueue && m.queued && q.entry.tested.Has(i)
+	isPoll := r.Wait == WaitQueue || len(q.members) == 1 // see pollRequestsVote
+	testsEntry := isPoll && m.queued && q.entry.tested.Has(i)
 	if testsEntry || q.cfg.Bugs.has(BugOwnTickets) {
 		r.Ticket = 0
 	}
@@ -230,14 +236,14 @@ func (q *Quorum) HandleLateTurn(now clock.Instant, i int) {
 // staysQueued reports whether the lease keeps its queue entries after this failure.
 func (q *Quorum) staysQueued() bool {
 	temporary := q.failure == FailureHeld || q.failure == FailureNoQuorum
-	return temporary && q.cfg.Queues && q.entry.ticket > 0
+	return temporary && q.usesQueues() && q.entry.ticket > 0
 }
 
 // rejectedByFirst reports whether the first store to respond to the first attempt queued the lease.
 // All clients use the same order, so querying the other stores would be pointless.
 func (q *Quorum) rejectedByFirst(votes Mask) bool {
 	firstAttempt := q.attempt == 1 && !q.turnsOnly
-	if !q.cfg.Queues || !firstAttempt || q.order() >= AllAtOnce {
+	if !q.usesQueues() || !firstAttempt || q.order() >= AllAtOnce {
 		return false
 	}
 	return votes == 0 && q.membersWhere((*member).retriable) != 0

@@ -30,14 +30,14 @@ func (e *EndedHolds) Add(now clock.Instant, key string, took time.Duration) {
 	e.at(e.added.Add(1)).Store(&endedHold{key, took, now})
 }
 
-// Find returns the length of the latest hold of key whose end other waiters may not have noticed yet.
-func (e *EndedHolds) Find(now clock.Instant, key string) (took time.Duration, found bool) {
+// Find returns the end and length of the latest hold of key whose end other waiters may not have noticed yet.
+func (e *EndedHolds) Find(now clock.Instant, key string) (ended clock.Instant, took time.Duration, found bool) {
 	const longestPoll = time.Second
 	latest := e.added.Load()
 	for back := range min(latest, uint64(len(e.ring))) {
 		if h := e.at(latest - back).Load(); h != nil && h.key == key && now.Sub(h.at) < longestPoll {
-			return h.took, true
+			return h.at, h.took, true
 		}
 	}
-	return 0, false
+	return 0, 0, false
 }

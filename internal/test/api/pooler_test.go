@@ -206,24 +206,30 @@ func TestLongQueueBehindAPoolerTakesFewRequests(t *testing.T) {
 
 // Readers share a turn, so the waiters behind them must not pause as if each had its own.
 func TestManyReadersBehindAPoolerDoNotSlowTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const readers, rounds, hold = 31, 20, 10 * time.Millisecond
-		var done atomic.Bool
-		took := newPoolerServer().runPooled(t, 1+readers, func(i int, locks *quorum.Locker) {
-			if i == 0 {
-				for range rounds {
-					timedLock()(t, locks, hold)
+	const readers, rounds, hold = 31, 20, 10 * time.Millisecond
+	for name, pause := range map[string]time.Duration{"in a loop": 0, "with pauses": hold} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var done atomic.Bool
+				took := newPoolerServer().runPooled(t, 1+readers, func(i int, locks *quorum.Locker) {
+					if i == 0 {
+						for range rounds {
+							timedLock()(t, locks, hold)
+							time.Sleep(pause)
+						}
+						done.Store(true)
+					}
+					for !done.Load() {
+						timedLock(quorum.Shared())(t, locks, hold)
+						time.Sleep(pause)
+					}
+				})
+				if round := took / rounds; round > 8*hold {
+					t.Errorf("one turn each for the writer and the readers took %v, want at most %v", round, 8*hold)
 				}
-				done.Store(true)
-			}
-			for !done.Load() {
-				timedLock(quorum.Shared())(t, locks, hold)
-			}
+			})
 		})
-		if round := took / rounds; round > 8*hold {
-			t.Errorf("one turn each for the writer and the readers took %v, want at most %v", round, 8*hold)
-		}
-	})
+	}
 }
 
 func TestAdviceAboutAPoolerIsReportedOnce(t *testing.T) {

@@ -1,0 +1,112 @@
+package api_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// keepBusy has n direct clients use the key without a pause until stop is called, for at most a minute.
+func (s poolerServer) keepBusy(t *testing.T, n int, use timedHold, hold time.Duration) (stop func()) {
+	busy, cancel := context.WithTimeout(t.Context(), time.Minute)
+	var clients sync.WaitGroup
+	for range n {
+		locks, _ := s.connect(t, false)
+		clients.Go(func() {
+			for busy.Err() == nil {
+				use(t, locks, hold)
+			}
+		})
+		time.Sleep(hold / time.Duration(n))
+	}
+	return func() {
+		cancel()
+		clients.Wait()
+	}
+}
+
+func TestLoopsBehindAPoolerTakeNoMoreRequestsThanDirectOnes(t *testing.T) {
+	write, read := timedLock(), timedLock(quorum.Shared())
+	for name, clients := range map[string][]timedHold{"writers": {write, write}, "readers and a writer": {write, read, read, read}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const hold, directRequests = 10 * time.Millisecond, 3
+				server, end := newPoolerServer(), time.Now().Add(5*time.Second)
+				var calls, requests atomic.Int64
+				var loops sync.WaitGroup
+				for _, use := range clients {
+					locks, link := server.connect(t, true)
+					loops.Go(func() {
+						for ; time.Now().Before(end); calls.Add(1) {
+							if waited := use(t, locks, hold); waited > 40*hold {
+								t.Errorf("waited %v, want at most %v", waited, 40*hold)
+							}
+						}
+						requests.Add(int64(len(link.Log(storetest.Verbs(storetest.VerbAcquire, storetest.VerbRelease)))))
+					})
+				}
+				loops.Wait()
+				if requests.Load() > directRequests*calls.Load() {
+					t.Errorf("%d calls took %d requests, want at most %d each", calls.Load(), requests.Load(), directRequests)
+				}
+			})
+		})
+	}
+}
+
+func TestDirectClientsDoNotStarveALoopBehindAPooler(t *testing.T) {
+	const brief = 10 * time.Millisecond
+	write, read := timedLock(), timedLock(quorum.Shared())
+	for name, c := range map[string]struct {
+		loop, others timedHold
+		hold, limit  time.Duration
+	}{
+		"writer among writers":     {write, write, brief, 400 * time.Millisecond},
+		"writer among readers":     {write, read, brief, 400 * time.Millisecond},
+		"reader among writers":     {read, write, brief, 400 * time.Millisecond},
+		"long holds among writers": {write, write, 3 * time.Second, 1500 * time.Millisecond},
+		"long holds among readers": {write, read, 3 * time.Second, 11 * time.Second},
+		"short wait":               {timedLock(quorum.Wait(200 * time.Millisecond)), write, brief, 200 * time.Millisecond},
+		"semaphore":                {timedSlot(1), timedSlot(1), brief, 200 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := newPoolerServer()
+				defer server.keepBusy(t, 4, c.others, brief)()
+				locks, _ := server.connect(t, true)
+				for range 4 {
+					if waited := c.loop(t, locks, c.hold); waited > c.limit {
+						t.Errorf("waited %v, want at most %v", waited, c.limit)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestPollBehindAPoolerAcquiresAFreeLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newPoolerServer()
+		holder, _ := server.connect(t, false)
+		waiter, link := server.connect(t, true)
+		requests := func() int { return len(link.Log(storetest.Verbs(storetest.VerbAcquire))) }
+		lease := must(t, holder, "k")
+		var waiting sync.WaitGroup
+		waiting.Go(func() { timedLock()(t, waiter, 0) })
+		time.Sleep(3 * time.Second)
+		if err := lease.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		before := requests()
+		waiting.Wait()
+		if n := requests() - before; n != 1 {
+			t.Errorf("acquiring the released lock took %d requests, want 1", n)
+		}
+	})
+}
