@@ -58,7 +58,7 @@ func (s *Store) loadAdvice() {
 // status only to the root role, so for other users it can check only compaction.
 func (s *Store) statusAdvice(ctx context.Context) []string {
 	status, err := repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.StatusResponse, error) {
-		status, err := etcdserverpb.NewMaintenanceClient(s.client().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
+		status, err := etcdserverpb.NewMaintenanceClient(s.requester().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
 		return status, rpctypes.Error(err)
 	})
 	if err == nil {
@@ -75,7 +75,7 @@ func (s *Store) statusAdvice(ctx context.Context) []string {
 // to a repeated renewal only when it next renews the lease itself, after a third of the TTL.
 func (s *Store) proxyAdvice(ctx context.Context) []string {
 	reply, err := repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.MemberListResponse, error) {
-		reply, err := etcdserverpb.NewClusterClient(s.client().ActiveConnection()).MemberList(ctx, &etcdserverpb.MemberListRequest{})
+		reply, err := etcdserverpb.NewClusterClient(s.requester().ActiveConnection()).MemberList(ctx, &etcdserverpb.MemberListRequest{})
 		return reply, rpctypes.Error(err)
 	})
 	if err != nil || !slices.ContainsFunc(reply.Members, func(m *etcdserverpb.Member) bool { return m.ID == 0 }) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,40 +23,46 @@ var credentialFields = credentials.Fields{User: true, KeepLogin: true, Parameter
 //
 // The token of a previous user stays valid when that user loses its permissions, so a request that is
 // denied with such a token also causes a login.
-func currentLogin(source *credentials.Source) grpc.UnaryClientInterceptor {
-	var last atomic.Pointer[authToken]
-	last.Store(&authToken{user: source.DSN().User.Username()})
-	return func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
-		user, token := source.DSN().User, last.Load()
-		response, isLogin := reply.(*etcdserverpb.AuthenticateResponse)
-		if !isLogin {
-			err := next(ctx, method, req, reply, c, options...)
-			if token.user != user.Username() && errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
-				return errPreviousUser
+func currentLogin(source *credentials.Source) []grpc.DialOption {
+	var last atomic.Pointer[url.Userinfo] // of the auth token
+	last.Store(source.DSN().User)
+	userChanged := func() bool { return last.Load().Username() != source.DSN().User.Username() }
+	unary := func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if method == etcdserverpb.Auth_Authenticate_FullMethodName {
+			user := source.DSN().User
+			password, _ := user.Password()
+			err := next(ctx, method, &etcdserverpb.AuthenticateRequest{Name: user.Username(), Password: password}, reply, c, options...)
+			if err == nil {
+				last.Store(user)
 			}
 			return err
 		}
-		if ctx.Value(keepTokenKey{}) != nil {
-			response.Token = token.text
-			return nil
+		if userChanged() {
+			return asPreviousUser(next(ctx, method, req, reply, c, options...))
 		}
-		password, _ := user.Password()
-		err := next(ctx, method, &etcdserverpb.AuthenticateRequest{Name: user.Username(), Password: password}, reply, c, options...)
-		if err == nil {
-			last.Store(&authToken{user.Username(), response.Token})
-		}
-		return err
+		return next(ctx, method, req, reply, c, options...)
 	}
+	stream := func(ctx context.Context, desc *grpc.StreamDesc, c *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		changed := userChanged()
+		opened, err := next(ctx, desc, c, method, options...)
+		if err == nil && changed {
+			return previousUserStream{opened}, nil
+		}
+		return opened, err
+	}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
 }
 
-type authToken struct{ user, text string }
+type previousUserStream struct{ grpc.ClientStream }
 
-type keepTokenKey struct{}
+func (s previousUserStream) RecvMsg(m any) error { return asPreviousUser(s.ClientStream.RecvMsg(m)) }
 
-// keepToken makes a client from a DSN open a stream with its current auth token instead of logging in.
-func keepToken(ctx context.Context) context.Context {
-	return context.WithValue(ctx, keepTokenKey{}, true)
+func asPreviousUser(err error) error {
+	if errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
+		return errPreviousUser
+	}
+	return err
 }
 
-// errPreviousUser asks [withSharedLogin] for a new auth token.
+// errPreviousUser causes a login; see [tokenRejected].
 var errPreviousUser = fmt.Errorf("the auth token belongs to the previous user: %w", rpctypes.ErrPermissionDenied)

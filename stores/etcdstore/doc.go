@@ -26,8 +26,7 @@
 // A vote is a key attached to an etcd lease. Every acquisition updates the lock's token counter and
 // renews a lease. Each lock needs its own lease and keep-alive message, because renewing a shared
 // lease would keep abandoned locks alive. Keep-alive streams are reused until they have been idle
-// for 15 seconds. If each new stream would cost a login, they open one at a time, and a renewal that
-// finds no free stream is a unary call.
+// for 15 seconds.
 //
 // Waiters are served in arrival order, and watches notify them of their turn. Passing a lock from one
 // writer to the next normally takes two round trips, the release and the next acquisition.

@@ -72,8 +72,9 @@ var EndpointAlias = endpointAlias
 // RenewLease renews an etcd lease.
 var RenewLease = (*Store).renewLease
 
-// RenewUnary renews an etcd lease without a stream.
-var RenewUnary = (*Store).renewUnary
-
 // Get reads keys.
 var Get = (*Store).get
+
+// AwaitSlowLogins keeps a store from repeating a slow login, so that the number of logins does not
+// depend on the machine's speed.
+func AwaitSlowLogins(s *Store) { s.logins.stall = time.Hour }

@@ -67,12 +67,15 @@ func TestInterceptorsSeeEveryRenewalWithFewLogins(t *testing.T) {
 	if err := renew(0); err != nil || seen.streamed.Swap(0) != 1 {
 		t.Errorf("a single renewal = %v, and did not pass the stream interceptor once", err)
 	}
-	server.burst(t, "renewals", fewLogins, renew)
-	if n := seen.streamed.Load() + seen.unary.Load(); n != burstSize {
-		t.Errorf("the interceptors saw %d of %d renewals", n, burstSize)
+	server.burst(t, "renewals", 0, renew)
+	if n := seen.streamed.Load(); n != burstSize {
+		t.Errorf("the stream interceptor saw %d of %d renewals", n, burstSize)
 	}
 	server.setPassword(t, password)
 	server.burst(t, "renewals with an expired token", fewLogins, renew)
+	if n := seen.unary.Load(); n != 0 {
+		t.Errorf("%d renewals were unary calls", n)
+	}
 }
 
 func TestDefaultCallOptionsApplyToRenewals(t *testing.T) {
@@ -95,14 +98,15 @@ func (s *keepAliveSigner) GetRequestMetadata(ctx context.Context, _ ...string) (
 
 func (*keepAliveSigner) RequireTransportSecurity() bool { return false }
 
-// The etcd client logs two warnings for each login that the store cancels.
 func TestSingleRequestWithExpiredTokenCancelsNoLogin(t *testing.T) {
 	t.Parallel()
 	var attempts atomic.Int32
 	server, count := newPasswordServer(t), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts)
 	s := store(t, workerClient(t, server.Addr, count))
 	read := func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) }
-	_, renew := server.renewer(t, count)
+	renewing, renew := server.renewer(t, count)
+	etcdstore.AwaitSlowLogins(s)
+	etcdstore.AwaitSlowLogins(renewing)
 	for name, call := range map[string]func(int) error{"renewal": renew, "read": read} {
 		for _, current := range []string{"another", password} {
 			server.setPassword(t, current)
@@ -134,14 +138,17 @@ func TestRenewalsContinueWhileTheOpeningOfAStreamHangs(t *testing.T) {
 	go func() { first <- renew(0) }() // ends once resume is closed, or with the test
 	<-hanging
 	server.burst(t, "renewals", 0, renew)
+	before := opened.Load()
+	if err := renew(0); err != nil || opened.Load() != before {
+		t.Errorf("a further renewal = %v after %d openings, want it to reuse a stream", err, opened.Load()-before)
+	}
 	close(resume)
-	if err := errors.Join(<-first, renew(0)); err != nil || opened.Load() != 2 {
-		t.Errorf("later renewals = %v after %d openings, want a second stream", err, opened.Load())
+	if err := errors.Join(<-first, renew(0)); err != nil || opened.Load() != before+2 {
+		t.Errorf("later renewals = %v after %d openings, want one each", err, opened.Load()-before)
 	}
 }
 
-// Streams cost no login once etcd's interceptor is replaced, and cannot provide a shared one.
-func TestReplacedInterceptorKeepsAllStreamsAndTheClientsLogins(t *testing.T) {
+func TestReplacedInterceptorKeepsAllStreamsAndSharesLogins(t *testing.T) {
 	t.Parallel()
 	var seen renewalCounter
 	var attempts atomic.Int32
@@ -157,13 +164,10 @@ func TestReplacedInterceptorKeepsAllStreamsAndTheClientsLogins(t *testing.T) {
 	server.setPassword(t, password)
 	before := server.Logins()
 	attempts.Store(0)
-	server.burst(t, "reads", burstSize, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
-	if canceled := int(attempts.Load()) - (server.Logins() - before); canceled > 0 {
-		t.Errorf("the store canceled %d logins", canceled)
-	}
+	server.burst(t, "reads", fewLogins, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
+	await(t, slack, "every login to reach the server", func() bool { return int(attempts.Load()) <= server.Logins()-before })
 }
 
-// The store takes such an interceptor for a replacement of etcd's, and leaves all logins to the client.
 func TestInterceptorThatOverwritesMetadataSurvivesExpiredToken(t *testing.T) {
 	t.Parallel()
 	overwrite := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -175,9 +179,9 @@ func TestInterceptorThatOverwritesMetadataSurvivesExpiredToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.setPassword(t, password)
-	server.burst(t, "renewals", burstSize, renew)
+	server.burst(t, "renewals", fewLogins, renew)
 	server.setPassword(t, password)
-	server.burst(t, "reads", burstSize, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
+	server.burst(t, "reads", fewLogins, func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) })
 }
 
 func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
@@ -185,6 +189,7 @@ func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
 	var logins atomic.Int32
 	server := newPasswordServer(t)
 	s, renew := server.renewer(t, countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &logins))
+	etcdstore.AwaitSlowLogins(s)
 	for range 2 {
 		logins.Store(0)
 		if _, err := etcdstore.Get(s, t.Context(), "quorum/k"); err != nil {

@@ -13,15 +13,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// finishWith returns a request that ends with the given result, and reports it as gRPC does.
-func finishWith(result func() error) func(context.Context, int, ...grpc.CallOption) (int, error) {
-	return func(_ context.Context, _ int, options ...grpc.CallOption) (int, error) {
-		err := result()
-		for _, o := range options {
-			o.(grpc.OnFinishCallOption).OnFinish(err)
-		}
-		return 0, err
-	}
+// finishWith returns an invoker whose requests end with the given result.
+func finishWith(result func() error) grpc.UnaryInvoker {
+	return func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error { return result() }
 }
 
 // A call with a timeout of 500 ms arrives every 10 ms.
@@ -40,7 +34,7 @@ func TestLoginRecoversWhileCallsKeepArriving(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var sent, failed atomic.Int32
 				var valid atomic.Bool
-				m := &logins{send: func(ctx context.Context) error {
+				m := newLogins(func(ctx context.Context) error {
 					r := c.script[min(int(sent.Add(1)), len(c.script))-1]
 					select {
 					case <-time.After(r.after):
@@ -49,7 +43,8 @@ func TestLoginRecoversWhileCallsKeepArriving(t *testing.T) {
 					case <-ctx.Done():
 						return ctx.Err()
 					}
-				}}
+				})
+				defer m.close()
 				request := finishWith(func() error {
 					defer time.Sleep(30 * time.Millisecond) // some rejections arrive after the login
 					if valid.Load() {
@@ -62,7 +57,7 @@ func TestLoginRecoversWhileCallsKeepArriving(t *testing.T) {
 					calls.Go(func() {
 						ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 						defer cancel()
-						if _, err := withSharedLogin(ctx, m, request, 0, nil); err != nil {
+						if err := m.intercept(ctx, "", nil, nil, nil, request); err != nil {
 							failed.Add(1)
 						}
 					})
@@ -85,8 +80,8 @@ func TestRequestIsRepeatedOnlyIfItsTokenIsRejected(t *testing.T) {
 		rpctypes.ErrGRPCAuthOldRevision:  sharedTries + 1,
 		rpctypes.ErrGRPCUserEmpty:        sharedTries + 1,
 	} {
-		m, sent := &logins{send: func(context.Context) error { return nil }}, 0
-		_, err := withSharedLogin(t.Context(), m, finishWith(func() error { sent++; return result }), 0, nil)
+		m, sent := newLogins(func(context.Context) error { return nil }), 0
+		err := m.intercept(t.Context(), "", nil, nil, nil, finishWith(func() error { sent++; return result }))
 		if m.close(); sent != want || !errors.Is(err, result) {
 			t.Errorf("sent %d times with the result %v, want %d times and %v", sent, err, want, result)
 		}
@@ -96,7 +91,7 @@ func TestRequestIsRepeatedOnlyIfItsTokenIsRejected(t *testing.T) {
 func TestCloseEndsLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ended error
-		m := &logins{send: func(ctx context.Context) error { <-ctx.Done(); ended = ctx.Err(); return ended }}
+		m := newLogins(func(ctx context.Context) error { <-ctx.Done(); ended = ctx.Err(); return ended })
 		go func() { _ = m.await(context.Background(), m.upcoming()) }() // ends on close
 		synctest.Wait()
 		if m.close(); !errors.Is(ended, context.Canceled) {
@@ -109,17 +104,33 @@ func TestCloseEndsLogin(t *testing.T) {
 func TestHungLoginIsRepeatedWithoutNewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int32
-		m := &logins{send: func(ctx context.Context) error {
+		m := newLogins(func(ctx context.Context) error {
 			if sent.Add(1) <= 2 {
 				<-ctx.Done()
 			}
 			return ctx.Err()
-		}}
+		})
 		defer m.close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := m.await(ctx, m.upcoming()); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// The etcd client logs a warning for a canceled login.
+func TestOvertakenLoginIsNotCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newLogins(func(ctx context.Context) error {
+			if time.Sleep(2 * loginStall); ctx.Err() != nil {
+				t.Error("an attempt was canceled")
+			}
+			return nil
+		})
+		if err := m.await(t.Context(), m.upcoming()); err != nil {
+			t.Error(err)
+		}
+		m.running.Wait()
 	})
 }

@@ -96,7 +96,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 		Logger:      zap.NewNop(), // the returned errors carry the same information
 	}
 	source := credentials.Register(ctx, dsn, credentialFields)
-	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(currentLogin(source)))
+	config.DialOptions = append(config.DialOptions, currentLogin(source)...)
 	files, err := tlsfiles.Follow(source.DSN, "etcds", "cacert")
 	if err != nil {
 		return nil, err

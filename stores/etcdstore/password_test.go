@@ -17,6 +17,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -148,6 +150,34 @@ func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
 	}
 }
 
+func TestExpiredTokenCausesNoWarnings(t *testing.T) {
+	t.Parallel()
+	for name, option := range map[string]grpc.DialOption{
+		"plain":                grpc.EmptyDialOption{},
+		"chained interceptor":  grpc.WithChainStreamInterceptor(new(renewalCounter).onStream),
+		"replaced interceptor": grpc.WithStreamInterceptor(new(renewalCounter).onStream),
+		"default call option":  grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := newPasswordServer(t)
+			core, logs := observer.New(zap.WarnLevel)
+			c := workerClient(t, server.Addr, option)
+			clientv3.WithZapLogger(zap.New(core))(c)
+			s, requests := store(t, c), burstRequests()
+			declareNew(t, s)
+			etcdstore.MakeIdle(s) // some servers deny the requests for advice
+			logs.TakeAll()
+			server.setPassword(t, password)
+			server.burst(t, "acquisitions", fewLogins, func(i int) error { return second(s.Acquire(t.Context(), requests[i])) })
+			server.setPassword(t, password)
+			server.burst(t, "renewals", fewLogins, func(i int) error { return second(s.Extend(t.Context(), requests[i])) })
+			if lines := logs.All(); len(lines) > 0 {
+				t.Errorf("the client logged %d lines, starting with %q %v", len(lines), lines[0].Message, lines[0].ContextMap())
+			}
+		})
+	}
+}
+
 func TestClientWithNamespaceSharesLoginAfterIdlePeriod(t *testing.T) {
 	t.Parallel()
 	const space = "quorum/app/"
@@ -195,22 +225,40 @@ func TestRotatedUserAppliesWhenPreviousUserLosesItsRole(t *testing.T) {
 	acceptance.AwaitRenewal(t, s, r)
 }
 
+func TestRotatedUserAppliesToKeepAliveStreams(t *testing.T) {
+	t.Parallel()
+	server, ctx := newPasswordServer(t), t.Context()
+	opened, rotate := acceptance.OpenRotatable(t, etcdstore.Opener(), workerDSN(server.Addr))
+	s, _ := quorum.As[*etcdstore.Store](opened)
+	declareNew(t, s)
+	etcdstore.MakeIdle(s) // a background request could cause the login
+	lease, err := server.root.Grant(ctx, 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := server.root.Put(ctx, "only-for-root", "", clientv3.WithLease(lease.ID)); err != nil {
+		t.Fatal(err)
+	}
+	rotate("etcd://root:root@" + server.Addr + "?name=a")
+	await(t, slack, "a renewal as the new user", func() bool { return etcdstore.RenewLease(s, ctx, lease.ID) == nil })
+}
+
 func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int32
-	intercept := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName && sent.Add(1) <= 2 {
-			return status.Error(codes.Unavailable, "connection reset by peer")
+	intercept := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		if sent.Add(1) <= 3 {
+			return nil, status.Error(codes.Unavailable, "connection reset by peer")
 		}
-		return next(ctx, method, req, reply, cc, opts...)
+		return next(ctx, desc, cc, method, opts...)
 	}
-	c := workerClient(t, newPasswordServer(t).Addr, grpc.WithChainUnaryInterceptor(intercept))
+	c := workerClient(t, newPasswordServer(t).Addr, grpc.WithChainStreamInterceptor(intercept))
 	s := store(t, c)
 	lease, err := c.Grant(t.Context(), 600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(second(etcdstore.RenewUnary(s, t.Context(), lease.ID)), second(c.Revoke(t.Context(), lease.ID))); err != nil {
+	if err := errors.Join(etcdstore.RenewLease(s, t.Context(), lease.ID), second(c.Revoke(t.Context(), lease.ID))); err != nil {
 		t.Fatal(err)
 	}
 	if err := etcdstore.RenewLease(s, t.Context(), lease.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
