@@ -74,7 +74,3 @@ var RenewLease = (*Store).renewLease
 
 // Get reads keys.
 var Get = (*Store).get
-
-// AwaitSlowLogins keeps a store from repeating a slow login, so that the number of logins does not
-// depend on the machine's speed.
-func AwaitSlowLogins(s *Store) { s.logins.stall = time.Hour }

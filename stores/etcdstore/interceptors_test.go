@@ -104,9 +104,7 @@ func TestSingleRequestWithExpiredTokenCancelsNoLogin(t *testing.T) {
 	server, count := newPasswordServer(t), countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &attempts)
 	s := store(t, workerClient(t, server.Addr, count))
 	read := func(int) error { return second(etcdstore.Get(s, t.Context(), "quorum/k")) }
-	renewing, renew := server.renewer(t, count)
-	etcdstore.AwaitSlowLogins(s)
-	etcdstore.AwaitSlowLogins(renewing)
+	_, renew := server.renewer(t, count)
 	for name, call := range map[string]func(int) error{"renewal": renew, "read": read} {
 		for _, current := range []string{"another", password} {
 			server.setPassword(t, current)
@@ -189,7 +187,6 @@ func TestStreamWithPreviousTokenCausesNoSecondLogin(t *testing.T) {
 	var logins atomic.Int32
 	server := newPasswordServer(t)
 	s, renew := server.renewer(t, countCalls(etcdserverpb.Auth_Authenticate_FullMethodName, &logins))
-	etcdstore.AwaitSlowLogins(s)
 	for range 2 {
 		logins.Store(0)
 		if _, err := etcdstore.Get(s, t.Context(), "quorum/k"); err != nil {

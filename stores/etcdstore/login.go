@@ -24,9 +24,9 @@ const (
 // logins lets concurrent requests share one password check. The etcd client would log in for every
 // request whose auth token is rejected.
 type logins struct {
-	send  func(context.Context) error // gives the client a new auth token
-	stall time.Duration               // loginStall, except in tests
-	used  atomic.Int64                // when the token was last obtained or used, in Unix nanoseconds
+	send      func(context.Context) error // gives the client a new auth token
+	endpoints func() int
+	used      atomic.Int64 // when the token was last obtained or used, in Unix nanoseconds
 
 	mu      sync.Mutex
 	next    *login          // the login that will replace the current token; nil until it is needed
@@ -35,8 +35,8 @@ type logins struct {
 	running sync.WaitGroup
 }
 
-func newLogins(send func(context.Context) error) *logins {
-	m := &logins{send: send, stall: loginStall}
+func newLogins(send func(context.Context) error, endpoints func() int) *logins {
+	m := &logins{send: send, endpoints: endpoints}
 	m.open, m.cancel = context.WithCancel(context.Background())
 	m.noteUse()
 	return m
@@ -45,6 +45,7 @@ func newLogins(send func(context.Context) error) *logins {
 // login is one replacement of the auth token. The first attempt that returns decides its result.
 type login struct {
 	attempts int
+	requests atomic.Int32  // that have waited for it
 	due      time.Time     // when the next attempt may start
 	done     chan struct{} // closed once err is set
 	err      error
@@ -97,17 +98,22 @@ func (m *logins) upcoming() *login {
 
 // await starts l if necessary and returns its result. After close, each caller logs in separately.
 func (m *logins) await(ctx context.Context, l *login) error {
+	l.requests.Add(1)
 	for {
 		due, open := m.attemptIfDue(ctx, l)
 		if !open {
 			return m.send(ctx)
+		}
+		var stalled <-chan time.Time
+		if worthRepeating := l.requests.Load() > 1 || m.endpoints() > 1; worthRepeating {
+			stalled = time.After(time.Until(due))
 		}
 		select {
 		case <-l.done:
 			return l.err
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(time.Until(due)):
+		case <-stalled:
 		}
 	}
 }
@@ -119,7 +125,7 @@ func (m *logins) attemptIfDue(ctx context.Context, l *login) (due time.Time, ope
 	open = m.open.Err() == nil
 	if now := time.Now(); open && l == m.next && !now.Before(l.due) {
 		l.attempts++
-		l.due = now.Add(time.Duration(l.attempts) * m.stall)
+		l.due = now.Add(time.Duration(l.attempts) * loginStall)
 		m.running.Go(func() { m.attempt(ctx, l) }) // ends with the response, after defaultLimit, or on close
 	}
 	return l.due, open

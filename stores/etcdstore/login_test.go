@@ -13,6 +13,11 @@ import (
 	"google.golang.org/grpc"
 )
 
+// clusterLogins returns the logins of a client with three endpoints.
+func clusterLogins(send func(context.Context) error) *logins {
+	return newLogins(send, func() int { return 3 })
+}
+
 // finishWith returns an invoker whose requests end with the given result.
 func finishWith(result func() error) grpc.UnaryInvoker {
 	return func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error { return result() }
@@ -34,7 +39,7 @@ func TestLoginRecoversWhileCallsKeepArriving(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var sent, failed atomic.Int32
 				var valid atomic.Bool
-				m := newLogins(func(ctx context.Context) error {
+				m := clusterLogins(func(ctx context.Context) error {
 					r := c.script[min(int(sent.Add(1)), len(c.script))-1]
 					select {
 					case <-time.After(r.after):
@@ -80,7 +85,7 @@ func TestRequestIsRepeatedOnlyIfItsTokenIsRejected(t *testing.T) {
 		rpctypes.ErrGRPCAuthOldRevision:  sharedTries + 1,
 		rpctypes.ErrGRPCUserEmpty:        sharedTries + 1,
 	} {
-		m, sent := newLogins(func(context.Context) error { return nil }), 0
+		m, sent := clusterLogins(func(context.Context) error { return nil }), 0
 		err := m.intercept(t.Context(), "", nil, nil, nil, finishWith(func() error { sent++; return result }))
 		if m.close(); sent != want || !errors.Is(err, result) {
 			t.Errorf("sent %d times with the result %v, want %d times and %v", sent, err, want, result)
@@ -91,7 +96,7 @@ func TestRequestIsRepeatedOnlyIfItsTokenIsRejected(t *testing.T) {
 func TestCloseEndsLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ended error
-		m := newLogins(func(ctx context.Context) error { <-ctx.Done(); ended = ctx.Err(); return ended })
+		m := clusterLogins(func(ctx context.Context) error { <-ctx.Done(); ended = ctx.Err(); return ended })
 		go func() { _ = m.await(context.Background(), m.upcoming()) }() // ends on close
 		synctest.Wait()
 		if m.close(); !errors.Is(ended, context.Canceled) {
@@ -104,7 +109,7 @@ func TestCloseEndsLogin(t *testing.T) {
 func TestHungLoginIsRepeatedWithoutNewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int32
-		m := newLogins(func(ctx context.Context) error {
+		m := clusterLogins(func(ctx context.Context) error {
 			if sent.Add(1) <= 2 {
 				<-ctx.Done()
 			}
@@ -122,7 +127,7 @@ func TestHungLoginIsRepeatedWithoutNewRequests(t *testing.T) {
 // The etcd client logs a warning for a canceled login.
 func TestOvertakenLoginIsNotCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newLogins(func(ctx context.Context) error {
+		m := clusterLogins(func(ctx context.Context) error {
 			if time.Sleep(2 * loginStall); ctx.Err() != nil {
 				t.Error("an attempt was canceled")
 			}
@@ -132,5 +137,17 @@ func TestOvertakenLoginIsNotCanceled(t *testing.T) {
 			t.Error(err)
 		}
 		m.running.Wait()
+	})
+}
+
+func TestLoneRequestToOneEndpointWaitsForASlowLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int32
+		slow := func(context.Context) error { sent.Add(1); time.Sleep(5 * loginStall); return nil }
+		m := newLogins(slow, func() int { return 1 })
+		defer m.close()
+		if err := m.await(t.Context(), m.upcoming()); err != nil || sent.Load() != 1 {
+			t.Errorf("await = %v after %d logins, want one", err, sent.Load())
+		}
 	})
 }
