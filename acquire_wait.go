@@ -210,7 +210,8 @@ func (l *Lease) noteEndedHold(now clock.Instant) {
 func (l *Lease) followEndedHold(now clock.Instant) {
 	if ended, took, found := l.backend().endedHolds.Find(now, l.Key()); found {
 		l.machine.FollowHold(took)
-		if !l.settings.queuesAtOnce {
+		// Local waiters are served in order, so the pauses of several postponed ones would add up to a backlog.
+		if !l.settings.queuesAtOnce && !l.backend().waiters.Awaited(l.Key()) {
 			l.machine.PostponeIfLooping(now, ended)
 		}
 	}
