@@ -24,7 +24,7 @@ var credentialFields = credentials.Fields{User: true, KeepLogin: true, Parameter
 // The token of a previous user stays valid when that user loses its permissions, so a request that is
 // denied with such a token also causes a login.
 func currentLogin(source *credentials.Source) []grpc.DialOption {
-	var last atomic.Pointer[url.Userinfo] // of the auth token
+	var last atomic.Pointer[url.Userinfo] // the credentials that obtained the auth token
 	last.Store(source.DSN().User)
 	userChanged := func() bool { return last.Load().Username() != source.DSN().User.Username() }
 	unary := func(ctx context.Context, method string, req, reply any, c *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {

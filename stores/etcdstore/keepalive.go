@@ -59,13 +59,13 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 	}
 	for try, nextLogin := 1, stream.nextLogin; ctx.Err() == nil; try++ {
 		hadCurrentToken := nextLogin == s.logins.upcoming()
-		if hadCurrentToken && tokenRejected(err) && s.relay() != nil { // the client itself logs in for every stream
+		if hadCurrentToken && tokenRejected(err) && s.relay() != nil { // without a relay, the client logs in for every stream
 			if err := s.logins.await(ctx, nextLogin); err != nil {
 				return false, err
 			}
 		}
 		nextLogin = s.logins.upcoming()
-		_, err = s.requester().KeepAliveOnce(ctx, id)
+		err = s.keepAliveOnce(ctx, id, err)
 		switch {
 		case errors.Is(err, rpctypes.ErrLeaseNotFound):
 			return false, nil
@@ -74,6 +74,19 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 		}
 	}
 	return false, ctx.Err()
+}
+
+// keepAliveOnce renews a lease on a new stream after failure. It uses the application's Lease wrapper, which
+// logs in for each call, unless the renewal only needed a new auth token.
+func (s *Store) keepAliveOnce(ctx context.Context, id clientv3.LeaseID, failure error) (err error) {
+	lessor := s.requester().Lease
+	if !tokenRejected(failure) {
+		if lessor, err = s.lessor(ctx); err != nil {
+			return err
+		}
+	}
+	_, err = lessor.KeepAliveOnce(withPacedStreams(ctx), id)
+	return err
 }
 
 // keepAliveStream carries one renewal at a time. The server handles the requests of

@@ -14,6 +14,7 @@ import (
 const (
 	// loginStall is how long a login attempt may take before a waiting request starts another, which may
 	// reach another member. It is multiplied by the number of attempts, to spare a server that is slow.
+	// A lone request to a single endpoint starts no other.
 	loginStall = 150 * time.Millisecond
 	// sharedTries is how many shared logins a request waits for before it reports the rejection to the etcd client.
 	sharedTries = 3
@@ -45,7 +46,7 @@ func newLogins(send func(context.Context) error, endpoints func() int) *logins {
 // login is one replacement of the auth token. The first attempt that returns decides its result.
 type login struct {
 	attempts int
-	requests atomic.Int32  // that have waited for it
+	requests atomic.Int32  // how many requests have waited for it
 	due      time.Time     // when the next attempt may start
 	done     chan struct{} // closed once err is set
 	err      error

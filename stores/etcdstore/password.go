@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"reflect"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/credentials"
+	"go.etcd.io/etcd/client/v3/namespace"
 )
 
 // requester returns the relay, which shares logins, or the client itself if it has no relay.
@@ -34,13 +34,17 @@ func tokenHolder(c *clientv3.Client) credentials.PerRPCCredentialsBundle {
 	return holder
 }
 
-// kv returns the KV for one request. It never bypasses a wrapper that the application has installed, such
-// as a namespace.
+// kv returns the KV for one request. It never bypasses a wrapper that the application has installed.
+// A namespace has no state, so it is applied to the relay instead.
 func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
 	switch c, relay := s.client(), s.relay(); {
 	case relay == nil:
 		return c.KV, nil
 	case isWrapped(c.KV, relay.KV, clientv3.RetryKVClient(c)):
+		inner, prefix, ok := splitNamespace[string](c.KV, namespace.NewKV, "KV")
+		if ok && !isWrapped(inner, relay.KV, clientv3.RetryKVClient(c)) {
+			return namespace.NewKV(relay.KV, prefix), nil
+		}
 		return c.KV, s.logins.refreshIfIdle(ctx)
 	default:
 		return relay.KV, nil
@@ -53,17 +57,12 @@ func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {
 	case relay == nil:
 		return c.Lease, nil
 	case isWrapped(c.Lease, relay.Lease, clientv3.RetryLeaseClient(c)):
+		inner, prefix, ok := splitNamespace[[]byte](c.Lease, namespace.NewLease, "Lease")
+		if ok && !isWrapped(inner, relay.Lease, clientv3.RetryLeaseClient(c)) {
+			return namespace.NewLease(relay.Lease, prefix), nil
+		}
 		return c.Lease, s.logins.refreshIfIdle(ctx)
 	default:
 		return relay.Lease, nil
 	}
-}
-
-// isWrapped reports whether a KV or Lease has another type than plain, or another gRPC client than plainRemote.
-func isWrapped[R any](service, plain any, plainRemote R) bool {
-	if reflect.TypeOf(service) != reflect.TypeOf(plain) {
-		return true
-	}
-	remote, _ := field[R](service, "remote")
-	return !reflect.DeepEqual(remote, plainRemote)
 }

@@ -178,12 +178,12 @@ func TestExpiredTokenCausesNoWarnings(t *testing.T) {
 	}
 }
 
-func TestClientWithNamespaceSharesLoginAfterIdlePeriod(t *testing.T) {
+func TestClientWithWrapperSharesLoginAfterIdlePeriod(t *testing.T) {
 	t.Parallel()
 	const space = "quorum/app/"
 	server := newPasswordServer(t)
 	c := workerClient(t, server.Addr)
-	c.KV, c.Lease = namespace.NewKV(c.KV, space), namespace.NewLease(c.Lease, space)
+	c.KV, c.Lease = struct{ clientv3.KV }{namespace.NewKV(c.KV, space)}, struct{ clientv3.Lease }{namespace.NewLease(c.Lease, space)}
 	s, requests := store(t, c), burstRequests()
 	declareNew(t, s)
 	etcdstore.MakeIdle(s)

@@ -2,9 +2,9 @@ package etcdstore
 
 import (
 	"context"
-	"reflect"
-	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -16,10 +16,14 @@ import (
 //
 // An etcd client with a password logs in for every stream and every rejected request, and its interceptors
 // cannot be changed. The relay has the same retries, interceptors and call options, but no password. Its unary
-// calls pass through intercept after etcd's interceptor and before the chained ones.
+// calls pass through intercept after etcd's interceptor and before the application's.
 func newRelay(c *clientv3.Client, intercept grpc.UnaryClientInterceptor) (relay *clientv3.Client) {
-	config, ok := field[clientv3.Config](c, "cfg")
-	if !ok || c.Username == "" || c.Password == "" || tokenHolder(c) == nil || !closedClientIntercepts() {
+	if c.Username == "" || c.Password == "" {
+		return nil
+	}
+	config, hasConfig := field[clientv3.Config](c, "cfg")
+	settings, hasSettings := callSettingsOf(c.ActiveConnection())
+	if compatible := hasConfig && hasSettings && tokenHolder(c) != nil && closedClientIntercepts(); !compatible {
 		return nil
 	}
 	unary := func(ctx context.Context, method string, req, reply any, _ *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
@@ -31,11 +35,47 @@ func newRelay(c *clientv3.Client, intercept grpc.UnaryClientInterceptor) (relay 
 		return err
 	}
 	stream := func(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		paceStream(ctx)
 		return next(ctx, desc, c.ActiveConnection(), method, options...)
 	}
-	redirect := []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
-	config.DialOptions, config.Logger = slices.Concat(redirect, config.DialOptions), c.GetLogger()
+	config.DialOptions, config.Logger = relayOptions(settings, config.DialOptions, unary, stream), c.GetLogger()
 	return closedClient(config)
+}
+
+// relayOptions places unary and stream before the application's interceptors. It takes those from the
+// connection's settings, because the application may have reused the slice of its original options.
+func relayOptions(s callSettings, original []grpc.DialOption, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
+	options := []grpc.DialOption{grpc.WithDefaultCallOptions(s.defaults...)}
+	replacesUnary, replacesStream := replacedInterceptors(original)
+	if replacesUnary {
+		options = append(options, grpc.WithUnaryInterceptor(unary), grpc.WithChainUnaryInterceptor(s.unary))
+	} else {
+		options = append(options, grpc.WithChainUnaryInterceptor(unary), grpc.WithChainUnaryInterceptor(s.chainedUnary...))
+	}
+	if replacesStream {
+		return append(options, grpc.WithStreamInterceptor(stream), grpc.WithChainStreamInterceptor(s.stream))
+	}
+	return append(options, grpc.WithChainStreamInterceptor(stream), grpc.WithChainStreamInterceptor(s.chainedStream...))
+}
+
+// streamRetryPause equals the etcd client's default pause between the attempts of a unary call.
+const streamRetryPause = 25 * time.Millisecond
+
+type pacedStreamsKey struct{}
+
+// withPacedStreams makes the relay pause before each stream but the first. KeepAliveOnce retries without a pause.
+func withPacedStreams(ctx context.Context) context.Context {
+	return context.WithValue(ctx, pacedStreamsKey{}, new(atomic.Bool))
+}
+
+func paceStream(ctx context.Context) {
+	opened, paced := ctx.Value(pacedStreamsKey{}).(*atomic.Bool)
+	if !paced {
+		return
+	}
+	if isRetry := opened.Swap(true); isRetry {
+		time.Sleep(streamRetryPause)
+	}
 }
 
 // closedClient returns a client that never connects and has no goroutines, or nil if config is invalid.
@@ -69,16 +109,3 @@ var closedClientIntercepts = sync.OnceValue(func() bool {
 	_, streamErr := c.ActiveConnection().NewStream(context.Background(), &grpc.StreamDesc{}, "")
 	return unaryErr == nil && streamErr == nil
 })
-
-// field reads an unexported field. ok is false unless p points to a struct that has the field with type T.
-func field[T any](p any, name string) (value T, ok bool) {
-	v := reflect.ValueOf(p)
-	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
-		return value, false
-	}
-	f := v.Elem().FieldByName(name)
-	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
-		return value, false
-	}
-	return *(*T)(f.Addr().UnsafePointer()), true
-}

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"path"
+	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,7 +21,7 @@ import (
 
 // serverlessStore returns a store whose client has a password and never connects, and the methods that it
 // has called. The first call fails with failure.
-func serverlessStore(t *testing.T, failure error) (s *Store, methods *[]string) {
+func serverlessStore(t *testing.T, failure error, options ...grpc.DialOption) (s *Store, methods *[]string) {
 	t.Helper()
 	methods = new([]string)
 	respond := func(_ context.Context, method string, _, _ any, cc *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
@@ -35,7 +38,7 @@ func serverlessStore(t *testing.T, failure error) (s *Store, methods *[]string) 
 	}
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"unix://" + t.TempDir()}, Username: "worker", Password: "secret", Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(respond)},
+		DialOptions: append(options, grpc.WithChainUnaryInterceptor(respond)),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -90,5 +93,71 @@ func TestRelayKeepsTheClientsRetries(t *testing.T) {
 		if c.call(s.relay()); strings.Join(*methods, " ") != c.want {
 			t.Errorf("after %v, the calls were %v, want %s", c.failure, *methods, c.want)
 		}
+	}
+}
+
+func TestNamespaceAppliesToTheRelay(t *testing.T) {
+	s, _ := serverlessStore(t, nil)
+	c := s.client()
+	c.KV, c.Lease = namespace.NewKV(c.KV, "app/"), namespace.NewLease(c.Lease, "app/")
+	if kv, err := s.kv(t.Context()); err != nil || !reflect.DeepEqual(kv, namespace.NewKV(s.relay().KV, "app/")) {
+		t.Errorf("the KV is not the relay's in the namespace; error = %v", err)
+	}
+	if lessor, err := s.lessor(t.Context()); err != nil || !reflect.DeepEqual(lessor, namespace.NewLease(s.relay().Lease, "app/")) {
+		t.Errorf("the Lease is not the relay's in the namespace; error = %v", err)
+	}
+}
+
+func TestRelayRunsTheClientsInterceptorsOnItsConnection(t *testing.T) {
+	chain := func(i grpc.UnaryClientInterceptor) grpc.DialOption { return grpc.WithChainUnaryInterceptor(i) }
+	for name, install := range map[string]func(grpc.UnaryClientInterceptor) grpc.DialOption{"chained": chain, "replaced": grpc.WithUnaryInterceptor} {
+		var own, others *grpc.ClientConn
+		record := func(seen **grpc.ClientConn) grpc.DialOption {
+			return install(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+				*seen = cc
+				return next(ctx, method, req, reply, cc, options...)
+			})
+		}
+		options := append(make([]grpc.DialOption, 0, 2), record(&own))
+		s, _ := serverlessStore(t, nil, options...)
+		own, options[0] = nil, record(&others) // as if the slice were reused for another client
+		_, err := newRelay(s.client(), s.logins.intercept).Get(t.Context(), "k")
+		if want := s.client().ActiveConnection(); err != nil || own != want || others != nil {
+			t.Errorf("%s: the interceptors saw the connections %p and %p, want %p and none; error = %v", name, own, others, want, err)
+		}
+	}
+}
+
+// rejectStreams fails every stream as a gateway without a backend does, and counts them.
+func rejectStreams(opened *int) grpc.DialOption {
+	return grpc.WithChainStreamInterceptor(func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+		*opened++
+		return nil, status.Error(codes.Unavailable, "no healthy upstream")
+	})
+}
+
+func TestFailingRenewalPausesBetweenStreams(t *testing.T) {
+	var opened int
+	s, _ := serverlessStore(t, nil, rejectStreams(&opened))
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := s.renewOnce(ctx, 1); err == nil || opened > 20 {
+		t.Errorf("renewal = %v after %d streams, want an error after at most 20", err, opened)
+	}
+}
+
+type expiredLeases struct{ clientv3.Lease }
+
+func (expiredLeases) KeepAliveOnce(context.Context, clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
+	return nil, rpctypes.ErrLeaseNotFound
+}
+
+func TestRenewalFallsBackToTheLeaseWrapper(t *testing.T) {
+	s, _ := serverlessStore(t, nil, rejectStreams(new(int)))
+	s.client().Lease = expiredLeases{s.client().Lease}
+	ctx, cancel := context.WithTimeout(t.Context(), defaultLimit)
+	defer cancel()
+	if alive, err := s.renewOnce(ctx, 1); alive || err != nil {
+		t.Errorf("renewal = %v, %v; want the wrapper's result", alive, err)
 	}
 }
