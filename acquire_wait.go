@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
@@ -70,6 +69,9 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 	if l.settings.queues() {
 		label, left := l.holder(now)
 		first, impatient := l.backend().waiters.RecordFailure((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
+		if l.machine.Postponed() && l.backend().waiters.SharesQueue((*leaseWaiter)(l)) {
+			l.machine.EndPostponement(now) // it would also delay the waiters behind it
+		}
 		parks := !first && !l.settings.failOnOutage
 		if parks {
 			l.machine.Park(now)
@@ -199,9 +201,19 @@ func (w *leaseWaiter) Notify(store int, k core.Wake) {
 	w.d.Do(func(now clock.Instant) { w.machine.Notify(now, store, k) })
 }
 
+// silentStores returns the members whose notifications do not arrive.
+func (b *backend) silentStores() (silent core.Mask) {
+	for i, m := range b.set.members {
+		if missesNotifications(m) {
+			silent = silent.With(i)
+		}
+	}
+	return silent
+}
+
 // noteEndedHold records the release of the lease. The caller holds the driver's lock.
 func (l *Lease) noteEndedHold(now clock.Instant) {
-	if b := l.backend(); slices.ContainsFunc(b.set.members, missesNotifications) {
+	if b := l.backend(); b.silentStores() != 0 {
 		b.endedHolds.Add(now, l.Key(), now.Sub(l.started))
 	}
 }
@@ -211,8 +223,8 @@ func (l *Lease) followEndedHold(now clock.Instant) {
 	if ended, took, found := l.backend().endedHolds.Find(now, l.Key()); found {
 		l.machine.FollowHold(took)
 		// Local waiters are served in order, so the pauses of several postponed ones would add up to a backlog.
-		if !l.settings.queuesAtOnce && !l.backend().waiters.Awaited(l.Key()) {
-			l.machine.PostponeIfLooping(now, ended)
+		if !l.settings.neverPostponed && !l.backend().waiters.Awaited(l.Key()) {
+			l.machine.PostponeIfLooping(now, ended, l.backend().silentStores())
 		}
 	}
 }

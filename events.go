@@ -65,7 +65,8 @@ type Event struct {
 	Previous Previous
 	// Place is the 1-based queue position in EventWaiting. All goroutines of a process that wait
 	// for a key share one entry, and a crashed process keeps its entry for a while. Place is 0 if
-	// the stores have no queue (see [Limits]), the waiter has not joined it yet, or another local goroutine is querying them.
+	// the stores have no queue (see [Limits]), the waiter has not joined it yet, or another local
+	// goroutine is querying them.
 	Place int
 	// Holding lists, in EventWaiting and EventFailed, the keys that the caller holds, outermost
 	// first. These are the leases that the context of the acquisition derives from, and the earlier

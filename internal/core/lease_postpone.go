@@ -6,12 +6,12 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// This file lets clients that lock a key in a loop keep it for several holds, if a store cannot notify them.
-// Each handover then takes polls and leaves the lock unused, so strict alternation would be slow.
+// This file lets a client that locks a key in a loop acquire it several times in a row, if the stores cannot
+// notify waiters. Each handover then takes polls and leaves the lock unused, so strict alternation would be slow.
 //
 // A lease whose client has just held the key postpones joining the queues. Until then it reserves no turn,
 // and retries as if the stores had no queues. It joins with the ticket of its first rejection, so it cannot
-// starve. All other leases join at once, and a postponed lease cannot overtake them.
+// starve. It never overtakes a waiter that is in the queues.
 
 const (
 	postponeHolds = 8 // the holds that share the cost of a handover
@@ -22,18 +22,21 @@ const (
 
 // postponement is the state of a lease that is yet to join the queues.
 type postponement struct {
-	since     clock.Instant
-	position  QueuePosition // from the first rejection
-	counter   int64         // from the same rejection
-	overtaken bool          // the counter has since advanced by postponeHolds
+	since    clock.Instant
+	position QueuePosition // from the first rejection
+	counter  int64         // from the same rejection
+	grants   int64         // how far the counter has advanced since then
+	readers  bool          // readers, whose grants share a token, held the key at the latest rejection
+	ended    bool          // see EndPostponement
 }
 
 // PostponeIfLooping postpones a lease that has not started, if its client released the key only recently
-// compared with the hold that was passed to [Lease.FollowHold].
-func (l *Lease) PostponeIfLooping(now, released clock.Instant) {
+// compared with the hold that was passed to [Lease.FollowHold]. silent has the stores that cannot notify it.
+func (l *Lease) PostponeIfLooping(now, released clock.Instant, silent Mask) {
 	looping := now.Sub(released) < l.ownHold/5*4
 	hasPosition := l.q.entry.ticket > 0
-	if looping && l.cfg.Queues && !hasPosition {
+	mustPoll := l.cfg.Queues && l.cfg.Rule.Met(silent)
+	if looping && mustPoll && !hasPosition {
 		l.postponement.since, l.q.entry.postponed = now, true
 	}
 }
@@ -44,8 +47,11 @@ func (l *Lease) Postponed() bool { return l.acquireState != nil && l.q.entry.pos
 // joinAt returns when a postponed lease joins the queues.
 func (l *Lease) joinAt() clock.Instant {
 	p := &l.postponement
+	if p.ended {
+		return p.since
+	}
 	delay := postponeMin
-	if !p.overtaken {
+	if p.grants < postponeHolds {
 		delay = min(max(postponeHolds*l.ownHold, postponeMin), postponeMax)
 	}
 	if end := min(l.waitUntil, l.cancelAt); end != Never {
@@ -63,10 +69,18 @@ func (l *Lease) onPostponedResponse(c call, a Response) {
 	if p.position.ticket == 0 {
 		p.position, p.counter = QueuePosition{a.Ticket, a.Ticket - ticketTime(c.sent)}, a.Token
 	}
-	p.overtaken = p.overtaken || a.Token-p.counter >= postponeHolds
+	p.grants, p.readers = max(p.grants, a.Token-p.counter), a.Readers > 0
 }
 
-// joinIfDue ends the postponement in time. It must not be called during an attempt.
+// EndPostponement makes a postponed lease whose attempt has just been rejected join the queues immediately.
+func (l *Lease) EndPostponement(now clock.Instant) {
+	if l.Postponed() && l.stage == StageWaiting {
+		l.postponement.ended = true
+		l.retrySoon(now)
+	}
+}
+
+// joinIfDue ends the postponement once joinAt has passed. It must not be called during an attempt.
 func (l *Lease) joinIfDue(now clock.Instant) {
 	if l.Postponed() && now >= l.joinAt() {
 		l.q.entry.postponed = false
@@ -75,11 +89,19 @@ func (l *Lease) joinIfDue(now clock.Instant) {
 }
 
 // postponedPause returns the pause after a rejected attempt. The first one allows for another client's
-// turn and a brief hold. Later ones grow quickly, because that client is then probably in a loop too.
+// turn and a brief hold. Later ones grow faster if the other clients seem to be in a loop too.
 func (l *Lease) postponedPause(now clock.Instant) time.Duration {
-	pause := max(2*min(l.ownHold, claimMin), 3*now.Sub(l.postponement.since), l.cfg.BackoffMin)
+	p := &l.postponement
+	pause := now.Sub(p.since)
+	switch {
+	case p.grants > 1:
+		pause *= 3
+	case !p.readers:
+		pause /= 2
+	}
+	pause = max(pause, 2*min(l.ownHold, claimMin), l.cfg.BackoffMin)
 	if l.cfg.Request.Mode == Shared {
-		pause = max(pause, claimMin) // otherwise one of many readers would get in after each of a writer's holds
+		pause = max(pause, claimMin) // otherwise one of many readers would interrupt a writer's loop after each hold
 	}
 	pause = min(pause, l.cfg.BackoffMax)
 	jitter := time.Duration(l.random() % uint64(pause/4+1))

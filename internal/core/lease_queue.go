@@ -88,7 +88,9 @@ func (l *Lease) requeue(now clock.Instant) {
 	l.ensureQueue()
 	w := l.queue
 	w.loneTurnAt, w.polledOthers = Never, false
-	if l.q.turnsOnly && !l.q.lingers {
+	hadTurn := l.q.turnsOnly && !l.q.lingers && !l.q.entry.polling
+	l.q.entry.polling = false
+	if hadTurn {
 		// The attempt failed although it was our turn. This can happen a few times when older waiters
 		// arrive. If it persists, a store is granting turns but not votes, so back off.
 		w.failedTurns = min(w.failedTurns+1, 10)
@@ -237,7 +239,7 @@ func (l *Lease) settleQueue(now clock.Instant) {
 		l.startTurn(now, w.nextUp&^w.ready, w.maxCounter)
 		return
 	case l.pollRequestsVote(now):
-		w.failedTurns, l.q.lingers = 0, false // a rejection is expected, and needs no backoff
+		l.q.lingers, l.q.entry.polling = false, true
 		l.startTurn(now, Full(1), 0)
 		return
 	}

@@ -62,6 +62,8 @@ type queueEntry struct {
 	tested Mask
 	// postponed makes the lease wait as if the stores had no queues; see lease_postpone.go.
 	postponed bool
+	// polling is set if the latest attempt is a poll, which expects a rejection; see pollRequestsVote.
+	polling bool
 }
 
 // usesQueues reports whether a rejected lease waits in the stores' queues.
@@ -96,7 +98,7 @@ func (q *Quorum) addQueueFields(i int, r *Request) {
 	if q.lingers && r.Wait == WaitTake && m.queued {
 		r.Linger = q.lingerLimit(r.Limit)
 	}
-	isPoll := r.Wait == WaitQueue || len(q.members) == 1 // see pollRequestsVote
+	isPoll := r.Wait == WaitQueue || q.entry.polling
 	testsEntry := isPoll && m.queued && q.entry.tested.Has(i)
 	if testsEntry || q.cfg.Bugs.has(BugOwnTickets) {
 		r.Ticket = 0

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -108,5 +111,72 @@ func TestPollBehindAPoolerAcquiresAFreeLock(t *testing.T) {
 		if n := requests() - before; n != 1 {
 			t.Errorf("acquiring the released lock took %d requests, want 1", n)
 		}
+	})
+}
+
+func TestWaitThatEndsDuringAPollReportsTheRejection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newPoolerServer()
+		server.roundTrip = 10 * time.Millisecond
+		holder, _ := server.connect(t, false)
+		waiter, _ := server.connect(t, true)
+		for wait := 50 * time.Millisecond; wait < 150*time.Millisecond; wait += 2 * time.Millisecond {
+			lease := must(t, holder, "k")
+			_, err := waiter.Acquire(t.Context(), "k", quorum.Wait(wait))
+			if op := (*quorum.OpError)(nil); !errors.As(err, &op) || op.Votes[0].Outcome != quorum.OutcomeContended {
+				t.Errorf("after %v, the error does not report the rejection: %v", wait, err)
+			}
+			_ = lease.Release(t.Context())
+		}
+	})
+}
+
+func TestLoopBehindAPoolerResumesSoonAfterAnotherHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const hold = 220 * time.Millisecond
+		server := newPoolerServer()
+		loop, _ := server.connect(t, true)
+		other, _ := server.connect(t, false)
+		for range 5 {
+			time.AfterFunc(hold/2, func() { timedLock()(t, other, hold) })
+			timedLock()(t, loop, hold)
+			if waited := timedLock()(t, loop, 0); waited > 2*hold {
+				t.Errorf("waited %v for one hold of %v", waited, hold)
+			}
+		}
+	})
+}
+
+func TestLoopBehindAPoolerDoesNotDelayOtherGoroutines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newPoolerServer()
+		defer server.keepBusy(t, 4, timedLock(quorum.Shared()), 100*time.Millisecond)()
+		locks, _ := server.connect(t, true)
+		timedLock()(t, locks, 2*time.Second)
+		var loop sync.WaitGroup
+		loop.Go(func() { timedLock()(t, locks, 0) })
+		time.Sleep(100 * time.Millisecond)
+		timedLock(quorum.Wait(3*time.Second))(t, locks, 0)
+		loop.Wait()
+	})
+}
+
+func TestLoopsKeepTheirOrderIfOnlyAMinorityIsPooled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const hold = 500 * time.Millisecond
+		server := func(name string) *memstore.Store { return memstore.New(name, memstore.WithClock(clock.Go())) }
+		a, b, c := server("a"), server("b"), server("c")
+		var loops sync.WaitGroup
+		for range 2 {
+			locks, _ := storetest.NewProcess(t, []quorum.Store{a, b, &pooledStore{Store: c}})
+			loops.Go(func() {
+				for range 20 {
+					if waited := timedLock()(t, locks, hold); waited > 3*hold {
+						t.Errorf("waited %v, want at most three holds", waited)
+					}
+				}
+			})
+		}
+		loops.Wait()
 	})
 }
