@@ -24,7 +24,18 @@ func (l *Lease) enqueue() (mayQuery bool) {
 	if mayQuery {
 		l.prepareToQuery()
 	}
+	if l.backend().silentStores() != 0 {
+		l.endPostponementAhead()
+	}
 	return mayQuery
+}
+
+// endPostponementAhead makes the head of the lease's local queue join the stores' queues, because its
+// postponement would also delay the lease.
+func (l *Lease) endPostponementAhead() {
+	if head, ok := l.backend().waiters.Head((*leaseWaiter)(l)).(*leaseWaiter); ok && head != (*leaseWaiter)(l) {
+		l.afterUnlock(func() { head.d.Do(func(now clock.Instant) { head.machine.EndPostponement(now) }) })
+	}
 }
 
 // prepareToQuery subscribes the lease to its key before its first request, if the key is already
@@ -69,9 +80,6 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 	if l.settings.queues() {
 		label, left := l.holder(now)
 		first, impatient := l.backend().waiters.RecordFailure((*leaseWaiter)(l), why, waiters.Holder{Label: label, Until: now.Add(left)})
-		if l.machine.Postponed() && l.backend().waiters.SharesQueue((*leaseWaiter)(l)) {
-			l.machine.EndPostponement(now) // it would also delay the waiters behind it
-		}
 		parks := !first && !l.settings.failOnOutage
 		if parks {
 			l.machine.Park(now)

@@ -72,17 +72,24 @@ func (l *Lease) onPostponedResponse(c call, a Response) {
 	p.grants, p.readers = max(p.grants, a.Token-p.counter), a.Readers > 0
 }
 
-// EndPostponement makes a postponed lease whose attempt has just been rejected join the queues immediately.
+// EndPostponement makes a postponed lease join the queues immediately, or after its current attempt.
 func (l *Lease) EndPostponement(now clock.Instant) {
-	if l.Postponed() && l.stage == StageWaiting {
-		l.postponement.ended = true
+	if !l.Postponed() {
+		return
+	}
+	l.postponement.ended = true
+	if l.stage == StageWaiting {
 		l.retrySoon(now)
 	}
 }
 
-// joinIfDue ends the postponement once joinAt has passed. It must not be called during an attempt.
-func (l *Lease) joinIfDue(now clock.Instant) {
-	if l.Postponed() && now >= l.joinAt() {
+// preparePostponedAttempt runs before each attempt, and ends the postponement once joinAt has passed.
+func (l *Lease) preparePostponedAttempt(now clock.Instant) {
+	if !l.Postponed() {
+		return
+	}
+	l.q.entry.polled = l.q.Contended()
+	if now >= l.joinAt() {
 		l.q.entry.postponed = false
 		l.SetQueuePosition(l.postponement.position)
 	}

@@ -60,10 +60,10 @@ type queueEntry struct {
 	// tested has the stores whose next poll omits the ticket. Such a store responds with another ticket
 	// if it has dropped the entry.
 	tested Mask
+	// polled has the stores that the current attempt expects to repeat their rejection.
+	polled Mask
 	// postponed makes the lease wait as if the stores had no queues; see lease_postpone.go.
 	postponed bool
-	// polling is set if the latest attempt is a poll, which expects a rejection; see pollRequestsVote.
-	polling bool
 }
 
 // usesQueues reports whether a rejected lease waits in the stores' queues.
@@ -98,7 +98,7 @@ func (q *Quorum) addQueueFields(i int, r *Request) {
 	if q.lingers && r.Wait == WaitTake && m.queued {
 		r.Linger = q.lingerLimit(r.Limit)
 	}
-	isPoll := r.Wait == WaitQueue || q.entry.polling
+	isPoll := r.Wait == WaitQueue || q.entry.polled.Has(i)
 	testsEntry := isPoll && m.queued && q.entry.tested.Has(i)
 	if testsEntry || q.cfg.Bugs.has(BugOwnTickets) {
 		r.Ticket = 0

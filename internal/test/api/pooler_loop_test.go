@@ -120,13 +120,18 @@ func TestWaitThatEndsDuringAPollReportsTheRejection(t *testing.T) {
 		server.roundTrip = 10 * time.Millisecond
 		holder, _ := server.connect(t, false)
 		waiter, _ := server.connect(t, true)
-		for wait := 50 * time.Millisecond; wait < 150*time.Millisecond; wait += 2 * time.Millisecond {
+		for i := range 100 {
+			wait := time.Duration(115-i) * time.Millisecond
+			if inLoop := i%2 == 0; inLoop {
+				timedLock()(t, waiter, time.Second)
+			}
 			lease := must(t, holder, "k")
 			_, err := waiter.Acquire(t.Context(), "k", quorum.Wait(wait))
 			if op := (*quorum.OpError)(nil); !errors.As(err, &op) || op.Votes[0].Outcome != quorum.OutcomeContended {
 				t.Errorf("after %v, the error does not report the rejection: %v", wait, err)
 			}
 			_ = lease.Release(t.Context())
+			time.Sleep(time.Second)
 		}
 	})
 }
@@ -155,8 +160,8 @@ func TestLoopBehindAPoolerDoesNotDelayOtherGoroutines(t *testing.T) {
 		timedLock()(t, locks, 2*time.Second)
 		var loop sync.WaitGroup
 		loop.Go(func() { timedLock()(t, locks, 0) })
-		time.Sleep(100 * time.Millisecond)
-		timedLock(quorum.Wait(3*time.Second))(t, locks, 0)
+		time.Sleep(1500 * time.Millisecond)
+		timedLock(quorum.Wait(700*time.Millisecond))(t, locks, 0)
 		loop.Wait()
 	})
 }
