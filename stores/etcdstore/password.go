@@ -37,32 +37,30 @@ func tokenHolder(c *clientv3.Client) credentials.PerRPCCredentialsBundle {
 // kv returns the KV for one request. It never bypasses a wrapper that the application has installed.
 // A namespace has no state, so it is applied to the relay instead.
 func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
-	switch c, relay := s.client(), s.relay(); {
-	case relay == nil:
+	c, relay := s.client(), s.relay()
+	if relay == nil {
 		return c.KV, nil
-	case isWrapped(c.KV, relay.KV, clientv3.RetryKVClient(c)):
-		inner, prefix, ok := splitNamespace[string](c.KV, namespace.NewKV, "KV")
-		if ok && !isWrapped(inner, relay.KV, clientv3.RetryKVClient(c)) {
-			return namespace.NewKV(relay.KV, prefix), nil
-		}
-		return c.KV, s.logins.refreshIfIdle(ctx)
-	default:
-		return relay.KV, nil
 	}
+	switch inner, prefix := splitNamespace[string](c.KV, namespace.NewKV, "KV"); {
+	case isWrapped(inner, relay.KV, clientv3.RetryKVClient(c)):
+		return c.KV, s.logins.refreshIfIdle(ctx)
+	case prefix != "":
+		return namespace.NewKV(relay.KV, prefix), nil
+	}
+	return relay.KV, nil
 }
 
-// lessor is like kv for Grant and TimeToLive.
+// lessor is like kv for the requests that concern leases.
 func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {
-	switch c, relay := s.client(), s.relay(); {
-	case relay == nil:
+	c, relay := s.client(), s.relay()
+	if relay == nil {
 		return c.Lease, nil
-	case isWrapped(c.Lease, relay.Lease, clientv3.RetryLeaseClient(c)):
-		inner, prefix, ok := splitNamespace[[]byte](c.Lease, namespace.NewLease, "Lease")
-		if ok && !isWrapped(inner, relay.Lease, clientv3.RetryLeaseClient(c)) {
-			return namespace.NewLease(relay.Lease, prefix), nil
-		}
-		return c.Lease, s.logins.refreshIfIdle(ctx)
-	default:
-		return relay.Lease, nil
 	}
+	switch inner, prefix := splitNamespace[[]byte](c.Lease, namespace.NewLease, "Lease"); {
+	case isWrapped(inner, relay.Lease, clientv3.RetryLeaseClient(c)):
+		return c.Lease, s.logins.refreshIfIdle(ctx)
+	case prefix != "":
+		return namespace.NewLease(relay.Lease, prefix), nil
+	}
+	return relay.Lease, nil
 }

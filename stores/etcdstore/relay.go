@@ -46,7 +46,7 @@ func newRelay(c *clientv3.Client, intercept grpc.UnaryClientInterceptor) (relay 
 // connection's settings, because the application may have reused the slice of its original options.
 func relayOptions(s callSettings, original []grpc.DialOption, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
 	options := []grpc.DialOption{grpc.WithDefaultCallOptions(s.defaults...)}
-	replacesUnary, replacesStream := replacedInterceptors(original)
+	replacesUnary, replacesStream := replacedInterceptors(s, original)
 	if replacesUnary {
 		options = append(options, grpc.WithUnaryInterceptor(unary), grpc.WithChainUnaryInterceptor(s.unary))
 	} else {

@@ -99,11 +99,12 @@ func TestRelayKeepsTheClientsRetries(t *testing.T) {
 func TestNamespaceAppliesToTheRelay(t *testing.T) {
 	s, _ := serverlessStore(t, nil)
 	c := s.client()
+	c.KV, c.Lease = namespace.NewKV(c.KV, "team/"), namespace.NewLease(c.Lease, "team/")
 	c.KV, c.Lease = namespace.NewKV(c.KV, "app/"), namespace.NewLease(c.Lease, "app/")
-	if kv, err := s.kv(t.Context()); err != nil || !reflect.DeepEqual(kv, namespace.NewKV(s.relay().KV, "app/")) {
+	if kv, err := s.kv(t.Context()); err != nil || !reflect.DeepEqual(kv, namespace.NewKV(s.relay().KV, "team/app/")) {
 		t.Errorf("the KV is not the relay's in the namespace; error = %v", err)
 	}
-	if lessor, err := s.lessor(t.Context()); err != nil || !reflect.DeepEqual(lessor, namespace.NewLease(s.relay().Lease, "app/")) {
+	if lessor, err := s.lessor(t.Context()); err != nil || !reflect.DeepEqual(lessor, namespace.NewLease(s.relay().Lease, "team/app/")) {
 		t.Errorf("the Lease is not the relay's in the namespace; error = %v", err)
 	}
 }
@@ -159,5 +160,16 @@ func TestRenewalFallsBackToTheLeaseWrapper(t *testing.T) {
 	defer cancel()
 	if alive, err := s.renewOnce(ctx, 1); alive || err != nil {
 		t.Errorf("renewal = %v, %v; want the wrapper's result", alive, err)
+	}
+}
+
+func TestReplacedInterceptorIsFoundWithoutItsOption(t *testing.T) {
+	own := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		return nil
+	}
+	c := closedClient(clientv3.Config{Endpoints: []string{"unix://" + t.TempDir()}, DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(own)}})
+	live, _ := callSettingsOf(c.ActiveConnection())
+	if unary, stream := replacedInterceptors(live, nil); !unary || stream {
+		t.Errorf("unary replaced = %v, stream replaced = %v; want only the first", unary, stream)
 	}
 }

@@ -2,8 +2,11 @@ package etcdstore
 
 import (
 	"reflect"
+	"runtime"
 	"slices"
+	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -36,6 +39,7 @@ type callSettings struct {
 	defaults      []grpc.CallOption
 }
 
+// callSettingsOf returns the settings of conn. ok is false if they are not like those of an etcd client.
 func callSettingsOf(conn *grpc.ClientConn) (s callSettings, ok bool) {
 	var found [5]bool
 	s.unary, found[0] = field[grpc.UnaryClientInterceptor](conn, "dopts", "unaryInt")
@@ -43,12 +47,15 @@ func callSettingsOf(conn *grpc.ClientConn) (s callSettings, ok bool) {
 	s.chainedUnary, found[2] = field[[]grpc.UnaryClientInterceptor](conn, "dopts", "chainUnaryInts")
 	s.chainedStream, found[3] = field[[]grpc.StreamClientInterceptor](conn, "dopts", "chainStreamInts")
 	s.defaults, found[4] = field[[]grpc.CallOption](conn, "dopts", "callOptions")
-	return s, !slices.Contains(found[:], false)
+	hasInterceptors := s.unary != nil && s.stream != nil
+	return s, hasInterceptors && !slices.Contains(found[:], false)
 }
 
-// replacedInterceptors reports which of etcd's interceptors the options replace. A connection does not
-// show that, so each option is applied to a temporary one, which never connects.
-func replacedInterceptors(options []grpc.DialOption) (unary, stream bool) {
+// replacedInterceptors reports which of etcd's interceptors the application has replaced. A connection with
+// chained interceptors does not show that, so each option is applied to a temporary one, which never connects.
+func replacedInterceptors(live callSettings, options []grpc.DialOption) (unary, stream bool) {
+	unary = len(live.chainedUnary) == 0 && !belongsToEtcd(live.unary)
+	stream = len(live.chainedStream) == 0 && !belongsToEtcd(live.stream)
 	for _, option := range options {
 		if option == nil {
 			continue // the application has cleared the slice
@@ -65,14 +72,23 @@ func replacedInterceptors(options []grpc.DialOption) (unary, stream bool) {
 	return unary, stream
 }
 
-// splitNamespace returns the arguments with which wrap created service. ok is false for any other wrapper.
-func splitNamespace[P string | []byte, S any](service S, wrap func(S, string) S, innerField string) (inner S, prefix string, ok bool) {
+func belongsToEtcd(function any) bool {
+	name := runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name()
+	return strings.HasPrefix(name, reflect.TypeFor[clientv3.Client]().PkgPath()+".")
+}
+
+// splitNamespace removes the outer namespaces that wrap has added to service, and returns their combined prefix.
+func splitNamespace[P string | []byte, S any](service S, wrap func(S, string) S, innerField string) (inner S, prefix string) {
 	if reflect.TypeOf(service) != reflect.TypeOf(wrap(inner, "")) {
-		return inner, "", false
+		return service, ""
 	}
 	inner, hasInner := field[S](service, innerField)
-	text, hasPrefix := field[P](service, "pfx")
-	return inner, string(text), hasInner && hasPrefix
+	own, hasPrefix := field[P](service, "pfx")
+	if !hasInner || !hasPrefix {
+		return service, ""
+	}
+	inner, prefix = splitNamespace[P](inner, wrap, innerField)
+	return inner, prefix + string(own)
 }
 
 // isWrapped reports whether a KV or Lease differs from plain in its type, or from plainRemote in its gRPC client.
