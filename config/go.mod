@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20261231134014-5197fec163d6
+	github.com/quorumlock/quorum v0.0.0-20261231163457-5bfcc9032f76
 	go.yaml.in/yaml/v3 v3.0.3
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231134014-5197fec163d6
+	github.com/quorumlock/quorum v0.0.0-20261231163457-5bfcc9032f76
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 
