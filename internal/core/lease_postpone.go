@@ -37,7 +37,7 @@ func (l *Lease) PostponeIfLooping(now, released clock.Instant, silent Mask) {
 	hasPosition := l.q.entry.ticket > 0
 	mustPoll := l.cfg.Queues && l.cfg.Rule.Met(silent)
 	if looping && mustPoll && !hasPosition {
-		l.postponement.since, l.q.entry.postponed = now, true
+		l.postponement, l.q.entry.postponed = &postponement{since: now}, true
 	}
 }
 
@@ -46,7 +46,7 @@ func (l *Lease) Postponed() bool { return l.acquireState != nil && l.q.entry.pos
 
 // joinAt returns when a postponed lease joins the queues.
 func (l *Lease) joinAt() clock.Instant {
-	p := &l.postponement
+	p := l.postponement
 	if p.ended {
 		return p.since
 	}
@@ -65,7 +65,7 @@ func (l *Lease) onPostponedResponse(c call, a Response) {
 	if !l.Postponed() || a.Outcome != Contended || a.Ticket == 0 {
 		return
 	}
-	p := &l.postponement
+	p := l.postponement
 	if p.position.ticket == 0 {
 		p.position, p.counter = QueuePosition{a.Ticket, a.Ticket - ticketTime(c.sent)}, a.Token
 	}
@@ -88,7 +88,7 @@ func (l *Lease) preparePostponedAttempt(now clock.Instant) {
 	if !l.Postponed() {
 		return
 	}
-	l.q.entry.polled = l.q.Contended()
+	l.q.entry.polling = l.q.Contended() != 0
 	if now >= l.joinAt() {
 		l.q.entry.postponed = false
 		l.SetQueuePosition(l.postponement.position)
@@ -98,7 +98,7 @@ func (l *Lease) preparePostponedAttempt(now clock.Instant) {
 // postponedPause returns the pause after a rejected attempt. The first one allows for another client's
 // turn and a brief hold. Later ones grow faster if the other clients seem to be in a loop too.
 func (l *Lease) postponedPause(now clock.Instant) time.Duration {
-	p := &l.postponement
+	p := l.postponement
 	pause := now.Sub(p.since)
 	switch {
 	case p.grants > 1:

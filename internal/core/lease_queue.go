@@ -88,8 +88,8 @@ func (l *Lease) requeue(now clock.Instant) {
 	l.ensureQueue()
 	w := l.queue
 	w.loneTurnAt, w.polledOthers = Never, false
-	hadTurn := l.q.turnsOnly && !l.q.lingers && l.q.entry.polled == 0
-	l.q.entry.polled = 0
+	hadTurn := l.q.turnsOnly && !l.q.lingers && !l.q.entry.polling
+	l.q.entry.polling = false
 	if hadTurn {
 		// The attempt failed although it was our turn. This can happen a few times when older waiters
 		// arrive. If it persists, a store is granting turns but not votes, so back off.
@@ -239,7 +239,7 @@ func (l *Lease) settleQueue(now clock.Instant) {
 		l.startTurn(now, w.nextUp&^w.ready, w.maxCounter)
 		return
 	case l.pollRequestsVote(now):
-		l.q.lingers, l.q.entry.polled = false, Full(1)
+		l.q.lingers, l.q.entry.polling = false, true
 		l.startTurn(now, Full(1), 0)
 		return
 	}

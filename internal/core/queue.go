@@ -60,8 +60,8 @@ type queueEntry struct {
 	// tested has the stores whose next poll omits the ticket. Such a store responds with another ticket
 	// if it has dropped the entry.
 	tested Mask
-	// polled has the stores that the current attempt expects to repeat their rejection.
-	polled Mask
+	// polling is set if the current attempt only checks whether the previous rejection still applies.
+	polling bool
 	// postponed makes the lease wait as if the stores had no queues; see lease_postpone.go.
 	postponed bool
 }
@@ -98,7 +98,7 @@ func (q *Quorum) addQueueFields(i int, r *Request) {
 	if q.lingers && r.Wait == WaitTake && m.queued {
 		r.Linger = q.lingerLimit(r.Limit)
 	}
-	isPoll := r.Wait == WaitQueue || q.entry.polled.Has(i)
+	isPoll := r.Wait == WaitQueue || q.entry.polling
 	testsEntry := isPoll && m.queued && q.entry.tested.Has(i)
 	if testsEntry || q.cfg.Bugs.has(BugOwnTickets) {
 		r.Ticket = 0
