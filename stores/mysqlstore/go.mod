@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20261231163457-5bfcc9032f76
+require github.com/quorumlock/quorum v0.0.0-20261231164839-0112f7ef13dc
 
 require github.com/go-sql-driver/mysql v1.11.0
 
