@@ -38,15 +38,15 @@ func newRelay(c *clientv3.Client, intercept grpc.UnaryClientInterceptor) (relay 
 		paceStream(ctx)
 		return next(ctx, desc, c.ActiveConnection(), method, options...)
 	}
-	config.DialOptions, config.Logger = relayOptions(settings, config.DialOptions, unary, stream), c.GetLogger()
+	config.DialOptions, config.Logger = relayOptions(c.ActiveConnection(), settings, config.DialOptions, unary, stream), c.GetLogger()
 	return closedClient(config)
 }
 
 // relayOptions places unary and stream before the application's interceptors. It takes those from the
 // connection's settings, because the application may have reused the slice of its original options.
-func relayOptions(s callSettings, original []grpc.DialOption, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
+func relayOptions(conn *grpc.ClientConn, s callSettings, original []grpc.DialOption, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
 	options := []grpc.DialOption{grpc.WithDefaultCallOptions(s.defaults...)}
-	replacesUnary, replacesStream := replacedInterceptors(s, original)
+	replacesUnary, replacesStream := replacedInterceptors(conn, s, original)
 	if replacesUnary {
 		options = append(options, grpc.WithUnaryInterceptor(unary), grpc.WithChainUnaryInterceptor(s.unary))
 	} else {

@@ -163,13 +163,45 @@ func TestRenewalFallsBackToTheLeaseWrapper(t *testing.T) {
 	}
 }
 
+func TestInterceptorsRunAfterTheirOptionsAreOverwritten(t *testing.T) {
+	var calls, streams, chainedStreams int
+	unary := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		calls++
+		return next(ctx, method, req, reply, cc, options...)
+	}
+	stream := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		streams++
+		return next(ctx, desc, cc, method, options...)
+	}
+	options := append(make([]grpc.DialOption, 0, 4), grpc.WithUnaryInterceptor(unary), grpc.WithStreamInterceptor(stream), rejectStreams(&chainedStreams))
+	s, _ := serverlessStore(t, nil, options...)
+	clear(options[:2])
+	relay := newRelay(s.client(), s.logins.intercept)
+	calls, streams, chainedStreams = 0, 0, 0
+	_, _ = relay.Get(t.Context(), "k")
+	_, _ = etcdserverpb.NewLeaseClient(relay.ActiveConnection()).LeaseKeepAlive(t.Context())
+	if calls != 1 || streams != 1 || chainedStreams != 1 {
+		t.Errorf("the interceptors ran %d, %d and %d times, want once each", calls, streams, chainedStreams)
+	}
+}
+
+func TestEtcdsInterceptorsAreRecognizedWithoutACall(t *testing.T) {
+	var opened int
+	s, methods := serverlessStore(t, nil, rejectStreams(&opened))
+	conn := s.client().ActiveConnection()
+	live, _ := callSettingsOf(conn)
+	if unary, stream := replacedInterceptors(conn, live, nil); unary || stream || opened+len(*methods) > 0 {
+		t.Errorf("replaced = %v and %v, after %d streams and the calls %v", unary, stream, opened, *methods)
+	}
+}
+
 func TestReplacedInterceptorIsFoundWithoutItsOption(t *testing.T) {
 	own := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
 		return nil
 	}
 	c := closedClient(clientv3.Config{Endpoints: []string{"unix://" + t.TempDir()}, DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(own)}})
 	live, _ := callSettingsOf(c.ActiveConnection())
-	if unary, stream := replacedInterceptors(live, nil); !unary || stream {
+	if unary, stream := replacedInterceptors(c.ActiveConnection(), live, nil); !unary || stream {
 		t.Errorf("unary replaced = %v, stream replaced = %v; want only the first", unary, stream)
 	}
 }

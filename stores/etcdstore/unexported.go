@@ -2,13 +2,9 @@ package etcdstore
 
 import (
 	"reflect"
-	"runtime"
 	"slices"
-	"strings"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // This file reads settings for which the etcd client and gRPC have no accessors. If their fields change,
@@ -49,32 +45,6 @@ func callSettingsOf(conn *grpc.ClientConn) (s callSettings, ok bool) {
 	s.defaults, found[4] = field[[]grpc.CallOption](conn, "dopts", "callOptions")
 	hasInterceptors := s.unary != nil && s.stream != nil
 	return s, hasInterceptors && !slices.Contains(found[:], false)
-}
-
-// replacedInterceptors reports which of etcd's interceptors the application has replaced. A connection with
-// chained interceptors does not show that, so each option is applied to a temporary one, which never connects.
-func replacedInterceptors(live callSettings, options []grpc.DialOption) (unary, stream bool) {
-	unary = len(live.chainedUnary) == 0 && !belongsToEtcd(live.unary)
-	stream = len(live.chainedStream) == 0 && !belongsToEtcd(live.stream)
-	for _, option := range options {
-		if option == nil {
-			continue // the application has cleared the slice
-		}
-		idle, err := grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), option)
-		if err != nil {
-			continue // the option concerns credentials
-		}
-		_ = idle.Close()
-		s, _ := callSettingsOf(idle)
-		unary = unary || (s.unary != nil && len(s.chainedUnary) == 0)
-		stream = stream || (s.stream != nil && len(s.chainedStream) == 0)
-	}
-	return unary, stream
-}
-
-func belongsToEtcd(function any) bool {
-	name := runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name()
-	return strings.HasPrefix(name, reflect.TypeFor[clientv3.Client]().PkgPath()+".")
 }
 
 // splitNamespace removes the outer namespaces that wrap has added to service, and returns their combined prefix.
