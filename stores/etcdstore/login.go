@@ -18,8 +18,6 @@ const (
 	loginStall = 150 * time.Millisecond
 	// sharedTries is how many shared logins a request waits for before it reports the rejection to the etcd client.
 	sharedTries = 3
-	// tokenIdleLimit is how long etcd keeps an unused auth token by default.
-	tokenIdleLimit = 5 * time.Minute
 )
 
 // logins lets concurrent requests share one password check. The etcd client would log in for every
@@ -28,6 +26,7 @@ type logins struct {
 	send      func(context.Context) error // gives the client a new auth token
 	endpoints func() int
 	used      atomic.Int64 // when the token was last obtained or used, in Unix nanoseconds
+	expiry    atomic.Pointer[tokenExpiry]
 
 	mu      sync.Mutex
 	next    *login          // the login that will replace the current token; nil until it is needed
@@ -73,18 +72,6 @@ func tokenRejected(err error) bool {
 	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) ||
 		errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, errPreviousUser)
 }
-
-// refreshIfIdle replaces a token that has probably expired, ahead of a request that cannot use the relay.
-func (m *logins) refreshIfIdle(ctx context.Context) error {
-	l := m.upcoming()
-	if time.Now().UnixNano()-m.used.Load() > int64(tokenIdleLimit) {
-		return m.await(ctx, l)
-	}
-	m.noteUse()
-	return nil
-}
-
-func (m *logins) noteUse() { m.used.Store(time.Now().UnixNano()) }
 
 // upcoming returns the login that will replace the current token. A request calls it before it is sent,
 // so that a late rejection does not cause a second login.

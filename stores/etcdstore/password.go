@@ -17,15 +17,27 @@ func (s *Store) requester() *clientv3.Client { return cmp.Or(s.relay(), s.client
 // logIn gives the client a new auth token, as its unexported method getToken does.
 func (s *Store) logIn(ctx context.Context) error {
 	c := s.client()
+	var token string
 	switch reply, err := c.Authenticate(ctx, c.Username, c.Password); {
 	case err == nil:
-		tokenHolder(c).UpdateAuthToken(reply.Token)
-	case errors.Is(err, rpctypes.ErrAuthNotEnabled):
-		tokenHolder(c).UpdateAuthToken("")
-	default:
+		token = reply.Token
+	case !errors.Is(err, rpctypes.ErrAuthNotEnabled):
 		return err
 	}
+	tokenHolder(c).UpdateAuthToken(token)
+	s.logins.noteNewToken(token)
 	return nil
+}
+
+// openRelay calls newRelay, and records the expiry of the auth token that the client already has.
+func (s *Store) openRelay() *clientv3.Client {
+	c := s.client()
+	relay := newRelay(c, s.logins.intercept)
+	if relay != nil {
+		headers, _ := tokenHolder(c).PerRPCCredentials().GetRequestMetadata(c.Ctx()) // it cannot fail
+		s.logins.expiry.Store(expiryOf(headers[rpctypes.TokenFieldNameGRPC]))
+	}
+	return relay
 }
 
 // tokenHolder returns the credentials that add the auth token to the requests of c, or nil.
@@ -43,7 +55,7 @@ func (s *Store) kv(ctx context.Context) (clientv3.KV, error) {
 	}
 	switch inner, prefix := splitNamespace[string](c.KV, namespace.NewKV, "KV"); {
 	case isWrapped(inner, relay.KV, clientv3.RetryKVClient(c)):
-		return c.KV, s.logins.refreshIfIdle(ctx)
+		return c.KV, s.logins.refreshIfDue(ctx)
 	case prefix != "":
 		return namespace.NewKV(relay.KV, prefix), nil
 	}
@@ -58,7 +70,7 @@ func (s *Store) lessor(ctx context.Context) (clientv3.Lease, error) {
 	}
 	switch inner, prefix := splitNamespace[[]byte](c.Lease, namespace.NewLease, "Lease"); {
 	case isWrapped(inner, relay.Lease, clientv3.RetryLeaseClient(c)):
-		return c.Lease, s.logins.refreshIfIdle(ctx)
+		return c.Lease, s.logins.refreshIfDue(ctx)
 	case prefix != "":
 		return namespace.NewLease(relay.Lease, prefix), nil
 	}
