@@ -56,3 +56,6 @@ func (s *Store) SkipRetestPause() { s.delivery.retestAt.Store(0) }
 func (s *Store) NoteRepeat(r quorum.Request) {
 	s.duplicates.allow(&operation{quorum.VerbAcquire, r})
 }
+
+// LoseNotification makes the store behave as it does behind a pooler.
+func (s *Store) LoseNotification() { s.delivery.failed() }

@@ -54,19 +54,22 @@ func (s *Store) sendFast(ctx context.Context, o *operation) (reply, error) {
 	if !o.hasFastPath() || s.fast.Load() != fastAvailable {
 		return reply{}, errNoFastPath
 	}
+	var text string
 	var args []any
 	switch o.verb {
 	case quorum.VerbAcquire:
+		text = s.sql.fastAcquire
 		args = s.recordArgs(&o.Request, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), request.Micros(o.TTL), o.Floor,
-			[]byte(o.Label), o.Wait.String(), o.ticket(), request.Micros(o.Keep), request.Micros(o.Claim))
+			[]byte(o.Label), o.Wait.String(), o.ticket(), request.Micros(o.Keep), o.turnLength())
 	case quorum.VerbExtend:
+		text = s.sql.fastExtend
 		args = s.recordArgs(&o.Request, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), request.Micros(o.TTL), o.Floor)
 	default:
-		args = o.releaseArgs()
+		text, args = s.sql.fastRelease.textFor(s), o.releaseArgs()
 	}
 	var line string
 	var leastTicket int64
-	text, into := s.sql.fast[o.verb], []any{&line}
+	into := []any{&line}
 	if o.needsTicket() && s.mayHaveTickets() {
 		text, into = s.sql.acquireWithTicket, []any{&line, &leastTicket}
 	}

@@ -140,7 +140,7 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 		cursor = *s.cleanCursor.Load()
 	}
 	q.args = s.recordArgs(&o.Request, kind, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), o.Mode == quorum.ModeShared,
-		request.Micros(o.TTL), o.Floor, []byte(o.Label), o.Wait.String(), o.Ticket, request.Micros(o.Keep), request.Micros(o.Claim),
+		request.Micros(o.TTL), o.Floor, []byte(o.Label), o.Wait.String(), o.Ticket, request.Micros(o.Keep), o.turnLength(),
 		cursor, lockRecord)
 	err = errNoFastPath
 	if o.needsTicket() && s.mayHaveTickets() {
@@ -165,7 +165,7 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 // release calls the general function for Release.
 func (s *Store) release(ctx context.Context, o *operation) (reply, error) {
 	a, held := reply{word: "not held"}, false
-	err := s.callQuery(ctx, &o.Request, query{text: s.sql.release, args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
+	err := s.callQuery(ctx, &o.Request, query{text: s.sql.release.textFor(s), args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
 	if held {
 		a.word = "granted"
 	}
