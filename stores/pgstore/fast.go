@@ -65,7 +65,7 @@ func (s *Store) sendFast(ctx context.Context, o *operation) (reply, error) {
 		text = s.sql.fastExtend
 		args = s.recordArgs(&o.Request, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), request.Micros(o.TTL), o.Floor)
 	default:
-		text, args = s.sql.fastRelease.textFor(s), o.releaseArgs()
+		text, args = s.releaseText(s.sql.fastRelease, o.Key), o.releaseArgs()
 	}
 	var line string
 	var leastTicket int64

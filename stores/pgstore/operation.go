@@ -90,6 +90,9 @@ func (s *Store) finish(ctx context.Context, o *operation, a reply, err error) (q
 		return quorum.Grant{}, s.member.Wrap(verbNames[o.verb], o.Key, s.explainExhaustion(ctx, err))
 	}
 	s.sweeper.count(o, &a)
+	if pooled, _ := s.MissesNotifications(); pooled {
+		s.missedTurns.observe(o, &a)
+	}
 	if o.verb == quorum.VerbRelease {
 		a.server = s.seen.Load().server
 	} else {
@@ -165,7 +168,7 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 // release calls the general function for Release.
 func (s *Store) release(ctx context.Context, o *operation) (reply, error) {
 	a, held := reply{word: "not held"}, false
-	err := s.callQuery(ctx, &o.Request, query{text: s.sql.release.textFor(s), args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
+	err := s.callQuery(ctx, &o.Request, query{text: s.releaseText(s.sql.release, o.Key), args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
 	if held {
 		a.word = "granted"
 	}

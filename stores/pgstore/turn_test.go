@@ -11,28 +11,49 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
-func TestPooledReleaseLengthensOnlyTheTurnOfAnOverdueOlderClient(t *testing.T) {
+// acquireAfterTurn acquires r after another waiter has used or missed its turn.
+func acquireAfterTurn(t *testing.T, s, others *pgstore.Store, r quorum.Request, missed bool) {
+	t.Helper()
+	holder, ahead := newRequest(r.Key, owner()), queued(r.Key)
+	mustAcquire(t, others, holder)
+	_, _ = others.Acquire(t.Context(), ahead)
+	_, err := s.Acquire(t.Context(), r)
+	wantOutcome(t, err, quorum.OutcomeContended)
+	mustRelease(t, others, holder)
+	if !missed {
+		mustAcquire(t, others, ahead)
+	}
+	mustRelease(t, others, ahead)
+	mustAcquire(t, s, r)
+}
+
+func TestPooledReleaseExtendsOnlyTheTurnOfAnOverdueOlderClient(t *testing.T) {
 	const turn = 100 * time.Millisecond
 	direct, schema, p := fresh(t)
 	pooled := store(t, p, pgstore.Schema(schema))
 	pooled.LoseNotification()
 	for name, c := range map[string]struct {
-		holder        *pgstore.Store
-		waited        time.Duration
-		older, longer bool
+		holder                *pgstore.Store
+		waited                time.Duration
+		missed, older, longer bool
 	}{
-		"overdue":        {pooled, time.Hour, true, true},
-		"not overdue":    {pooled, -time.Hour, true, false},
-		"current client": {pooled, time.Hour, false, false},
-		"direct holder":  {direct, time.Hour, true, false},
+		"overdue":        {pooled, time.Hour, true, true, true},
+		"not overdue":    {pooled, -time.Hour, true, true, false},
+		"current client": {pooled, time.Hour, true, false, false},
+		"no missed turn": {pooled, time.Hour, false, true, false},
+		"direct holder":  {direct, time.Hour, true, true, false},
 	} {
 		for path, send := range map[string]func(*pgstore.TestCall){
-			"fast":    func(call *pgstore.TestCall) { call.Err = c.holder.Release(t.Context(), call.Request) },
+			"fast": func(call *pgstore.TestCall) { call.Err = c.holder.Release(t.Context(), call.Request) },
+			"sweeping": func(call *pgstore.TestCall) {
+				c.holder.MakeSweepDue()
+				call.Err = c.holder.Release(t.Context(), call.Request)
+			},
 			"general": func(call *pgstore.TestCall) { c.holder.SendGeneral(t.Context(), call) },
 		} {
 			key := name + ", " + path
-			release := pgstore.TestCall{Verb: quorum.VerbRelease, Request: newRequest(key, owner())}
-			mustAcquire(t, c.holder, release.Request)
+			release := pgstore.TestCall{Verb: quorum.VerbRelease, Request: queued(key)}
+			acquireAfterTurn(t, c.holder, direct, release.Request, c.missed)
 			waiter := queuedRequest(key, owner(), time.Now().Add(-c.waited).UnixMicro())
 			waiter.Claim = turn
 			_, err := direct.Acquire(t.Context(), waiter)
