@@ -59,8 +59,8 @@ func replacedBy(options []grpc.DialOption) (unary, stream bool) {
 }
 
 // entersEtcdFirst reports whether call reaches etcd's interceptor before any code of the application.
-// That interceptor begins by reading its context, and is stopped there, before it has any effect. An
-// interceptor of the application sees an ordinary canceled call instead.
+// That interceptor begins by reading its context, and a panic stops it there, before it has any effect. An
+// interceptor of the application sees an ordinary canceled call instead; even if it panics, the result is false.
 func entersEtcdFirst(call func(context.Context)) (stopped bool) {
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -69,6 +69,7 @@ func entersEtcdFirst(call func(context.Context)) (stopped bool) {
 	return false
 }
 
+// probeContext panics when etcd's interceptor reads it.
 type probeContext struct{ context.Context }
 
 func (p probeContext) Value(key any) any {

@@ -10,7 +10,7 @@ import (
 func TestStopCleanupHonorsItsContext(t *testing.T) {
 	for limit, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 100 * time.Millisecond, time.Hour: 2 * sweepGrace} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &Store{logins: newLogins(nil, nil)}
+			s := &Store{logins: newLogins(nil, nil, nil)}
 			s.counterSweeper, s.valueSweeper = newSweeper(s, "", "", nil), newSweeper(s, "", "", nil)
 			for _, w := range []*sweeper{s.counterSweeper, s.valueSweeper} {
 				w.started.Store(true)

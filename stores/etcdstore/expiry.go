@@ -15,60 +15,91 @@ import (
 // tokenIdleLimit is how long etcd keeps an unused auth token by default.
 const tokenIdleLimit = 5 * time.Minute
 
-// tokenExpiry is the end of a JWT, which expires even while it is in use.
+// The fractions of a JWT's lifetime that remain when it is replaced.
+const (
+	requestReserve = 0.1 // for a login, and for a server clock that is ahead
+	renewalReserve = 0.5 // until the next renewal
+)
+
+// tokenExpiry has the expiry time of a JWT, which expires even while it is in use.
 type tokenExpiry struct {
-	at        time.Time
-	replaceAt time.Time // leaves time for a login, and for a server clock that is ahead
+	token     string
+	at        time.Time     // zero if the token is not a JWT, or if doubted is set
+	life      time.Duration // what remained when the store first saw the token
+	doubted   bool
 	replacing atomic.Bool
 }
 
-// expiryOf returns nil unless token is a JWT with an expiry. Only the server verifies the token.
-func expiryOf(token string) *tokenExpiry {
+// expiryOf returns the zero time unless token is a JWT with an expiry. Only the server verifies the token.
+func expiryOf(token string) time.Time {
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
-		return nil
+		return time.Time{}
 	}
 	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
 	if err != nil {
-		return nil
+		return time.Time{}
 	}
 	var claims struct{ Exp int64 }
 	if err := json.Unmarshal(payload, &claims); err != nil || claims.Exp == 0 {
-		return nil
+		return time.Time{}
 	}
-	at := time.Unix(claims.Exp, 0)
-	return &tokenExpiry{at: at, replaceAt: at.Add(-time.Until(at) / 10)}
+	return time.Unix(claims.Exp, 0)
 }
 
-// noteNewToken records the expiry of a token that was just issued. If the token seems to have almost expired,
-// the clocks differ, and acting on the expiry would cause constant logins.
-func (m *logins) noteNewToken(token string) {
-	expiry := expiryOf(token)
-	if expiry != nil && time.Until(expiry.at) < time.Second {
-		expiry = nil
+// currentExpiry returns the expiry of the client's token, which the etcd client can replace at any time.
+func (m *logins) currentExpiry() *tokenExpiry {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if token := m.token(); token != m.expiry.token {
+		m.expiry = newTokenExpiry(token, time.Now(), m.expiry.doubted)
 	}
-	m.expiry.Store(expiry)
+	return m.expiry
+}
+
+// noteLogin records the token of a login that began at start. If the token seems to have expired by then, the
+// clocks differ, and acting on it would cause constant logins. Expiry times are doubted until one is plausible.
+func (m *logins) noteLogin(start time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.expiry = newTokenExpiry(m.token(), start, true)
+}
+
+func newTokenExpiry(token string, since time.Time, doubtExpired bool) *tokenExpiry {
+	at := expiryOf(token)
+	life := at.Sub(since)
+	if doubtExpired && life < time.Second {
+		return &tokenExpiry{token: token, doubted: true}
+	}
+	return &tokenExpiry{token: token, at: at, life: life}
 }
 
 // refreshIfDue runs ahead of a request that cannot use the relay. It replaces a token that has probably
 // expired, and starts to replace one that soon will.
 func (m *logins) refreshIfDue(ctx context.Context) error {
 	l := m.upcoming()
-	now, expiry := time.Now(), m.expiry.Load()
-	expired := now.UnixNano()-m.used.Load() > int64(tokenIdleLimit)
-	if expiry != nil {
-		expired = !now.Before(expiry.at)
+	expiry := m.currentExpiry()
+	expired := time.Now().UnixNano()-m.used.Load() > int64(tokenIdleLimit)
+	if !expiry.at.IsZero() {
+		expired = time.Until(expiry.at) <= 0
 	}
 	if expired {
 		return m.await(ctx, l)
 	}
 	m.noteUse()
-	if expiry != nil && now.After(expiry.replaceAt) {
-		if first := !expiry.replacing.Swap(true); first {
-			m.attemptIfDue(ctx, l)
-		}
-	}
+	m.refreshEarly(ctx, l, expiry, requestReserve)
 	return nil
+}
+
+// refreshEarly starts l in the background, once for each JWT, if less than reserve of its lifetime remains.
+func (m *logins) refreshEarly(ctx context.Context, l *login, e *tokenExpiry, reserve float64) {
+	left := time.Until(e.at)
+	if left <= 0 || left.Seconds() > reserve*e.life.Seconds() {
+		return
+	}
+	if first := !e.replacing.Swap(true); first {
+		m.attemptIfDue(ctx, l)
+	}
 }
 
 func (m *logins) noteUse() { m.used.Store(time.Now().UnixNano()) }

@@ -10,6 +10,48 @@ import (
 	"time"
 )
 
+func unsignedJWT(expiry time.Time) string {
+	return "header." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"exp":%d}`, expiry.Unix())) + "."
+}
+
+func TestExpiryFollowsTheLoginsOfTheEtcdClient(t *testing.T) {
+	for _, firstLife := range []time.Duration{0, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			sent, token := 0, unsignedJWT(time.Now().Add(firstLife))
+			m := newLogins(func(context.Context) error { sent++; return nil }, func() int { return 1 }, func() string { return token })
+			defer m.close()
+			m.noteLogin(time.Now())
+			token = unsignedJWT(time.Now().Add(3 * time.Minute))
+			for want := range 2 {
+				time.Sleep(2 * time.Minute)
+				if err := m.refreshIfDue(t.Context()); err != nil || sent != want {
+					t.Errorf("first token of %v: refreshIfDue = %v after %d logins, want %d", firstLife, err, sent, want)
+				}
+			}
+		})
+	}
+}
+
+func TestLateLoginIsNotMistakenForAClockDifference(t *testing.T) {
+	m := newLogins(nil, nil, func() string { return unsignedJWT(time.Unix(1060, 0)) })
+	if m.noteLogin(time.Unix(1000, 0)); m.currentExpiry().at.IsZero() {
+		t.Error("the token's expiry is ignored")
+	}
+}
+
+func TestNewRenewalStreamReplacesAnAgingJWT(t *testing.T) {
+	for life, want := range map[time.Duration]int{time.Hour: 0, 3 * time.Hour: 1} {
+		s, methods := serverlessStore(t, nil, rejectStreams(new(int)))
+		s.client().Lease = expiredLeases{s.client().Lease}
+		tokenHolder(s.client()).UpdateAuthToken(unsignedJWT(time.Now().Add(time.Hour)))
+		s.logins.currentExpiry().life = life
+		_, err := s.renewOnce(t.Context(), 1)
+		if s.logins.running.Wait(); err != nil || len(*methods) != want {
+			t.Errorf("an hour left of %v: renewal = %v after the calls %v, want %d logins", life, err, *methods, want)
+		}
+	}
+}
+
 func TestJWTIsReplacedBeforeItIsRejected(t *testing.T) {
 	const life, lives = time.Minute, 10
 	for name, c := range map[string]struct {
@@ -30,10 +72,10 @@ func TestJWTIsReplacedBeforeItIsRejected(t *testing.T) {
 					sent.Add(1)
 					time.Sleep(50 * time.Millisecond)
 					validUntil.Store(time.Now().Add(life).Unix())
-					claims := fmt.Appendf(nil, `{"exp":%d}`, time.Now().Add(life+c.serverAhead).Unix())
-					m.noteNewToken("header." + base64.RawURLEncoding.EncodeToString(claims) + ".signature")
+					m.noteLogin(time.Now())
 					return nil
 				})
+				m.token = func() string { return unsignedJWT(time.Unix(validUntil.Load(), 0).Add(c.serverAhead)) }
 				defer m.close()
 				_ = m.send(t.Context())
 				for end := time.Now().Add(lives * life); time.Now().Before(end); time.Sleep(c.pause) {

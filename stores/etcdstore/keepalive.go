@@ -44,6 +44,9 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 	stream := s.streams.take(s.client().Ctx(), s.reconnected.Load())
 	if stream.rpc == nil {
 		stream.nextLogin = s.logins.upcoming()
+		if s.relay() != nil { // the etcd client would log in here, which keeps the token valid for the application too
+			s.logins.refreshEarly(ctx, stream.nextLogin, s.logins.currentExpiry(), renewalReserve)
+		}
 	}
 	ttl, err := stream.renew(ctx, s.requester().ActiveConnection(), id)
 	if err == nil {

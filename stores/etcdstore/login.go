@@ -25,18 +25,19 @@ const (
 type logins struct {
 	send      func(context.Context) error // gives the client a new auth token
 	endpoints func() int
-	used      atomic.Int64 // when the token was last obtained or used, in Unix nanoseconds
-	expiry    atomic.Pointer[tokenExpiry]
+	token     func() string // returns the client's auth token
+	used      atomic.Int64  // when the token was last obtained or used, in Unix nanoseconds
 
 	mu      sync.Mutex
-	next    *login          // the login that will replace the current token; nil until it is needed
+	next    *login // the login that will replace the current token; nil until it is needed
+	expiry  *tokenExpiry
 	open    context.Context // canceled by close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
-func newLogins(send func(context.Context) error, endpoints func() int) *logins {
-	m := &logins{send: send, endpoints: endpoints}
+func newLogins(send func(context.Context) error, endpoints func() int, token func() string) *logins {
+	m := &logins{send: send, endpoints: endpoints, token: token, expiry: new(tokenExpiry)}
 	m.open, m.cancel = context.WithCancel(context.Background())
 	m.noteUse()
 	return m

@@ -15,7 +15,7 @@ import (
 
 // clusterLogins returns the logins of a client with three endpoints.
 func clusterLogins(send func(context.Context) error) *logins {
-	return newLogins(send, func() int { return 3 })
+	return newLogins(send, func() int { return 3 }, nil)
 }
 
 // finishWith returns an invoker whose requests end with the given result.
@@ -144,7 +144,7 @@ func TestLoneRequestToOneEndpointWaitsForASlowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent atomic.Int32
 		slow := func(context.Context) error { sent.Add(1); time.Sleep(5 * loginStall); return nil }
-		m := newLogins(slow, func() int { return 1 })
+		m := newLogins(slow, func() int { return 1 }, nil)
 		defer m.close()
 		if err := m.await(t.Context(), m.upcoming()); err != nil || sent.Load() != 1 {
 			t.Errorf("await = %v after %d logins, want one", err, sent.Load())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,7 +17,7 @@ func (s *Store) requester() *clientv3.Client { return cmp.Or(s.relay(), s.client
 
 // logIn gives the client a new auth token, as its unexported method getToken does.
 func (s *Store) logIn(ctx context.Context) error {
-	c := s.client()
+	c, start := s.client(), time.Now()
 	var token string
 	switch reply, err := c.Authenticate(ctx, c.Username, c.Password); {
 	case err == nil:
@@ -25,19 +26,15 @@ func (s *Store) logIn(ctx context.Context) error {
 		return err
 	}
 	tokenHolder(c).UpdateAuthToken(token)
-	s.logins.noteNewToken(token)
+	s.logins.noteLogin(start)
 	return nil
 }
 
-// openRelay calls newRelay, and records the expiry of the auth token that the client already has.
-func (s *Store) openRelay() *clientv3.Client {
+// authToken returns the current auth token of a client that has a relay.
+func (s *Store) authToken() string {
 	c := s.client()
-	relay := newRelay(c, s.logins.intercept)
-	if relay != nil {
-		headers, _ := tokenHolder(c).PerRPCCredentials().GetRequestMetadata(c.Ctx()) // it cannot fail
-		s.logins.expiry.Store(expiryOf(headers[rpctypes.TokenFieldNameGRPC]))
-	}
-	return relay
+	headers, _ := tokenHolder(c).PerRPCCredentials().GetRequestMetadata(c.Ctx()) // it cannot fail
+	return headers[rpctypes.TokenFieldNameGRPC]
 }
 
 // tokenHolder returns the credentials that add the auth token to the requests of c, or nil.
