@@ -91,7 +91,7 @@ func (s *Store) finish(ctx context.Context, o *operation, a reply, err error) (q
 	}
 	s.sweeper.count(o, &a)
 	if pooled, _ := s.MissesNotifications(); pooled {
-		s.missedTurns.observe(o, &a)
+		s.missedTurns.observe(uptime(), o, &a)
 	}
 	if o.verb == quorum.VerbRelease {
 		a.server = s.seen.Load().server

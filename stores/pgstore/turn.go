@@ -17,7 +17,7 @@ import (
 
 // turnLength returns the duration of o's turn in µs. Below a second, an odd number marks a waiter that does
 // not need an extended turn. Earlier releases request 100 ms. On a slow network, their duration changes with
-// each poll, and is even about half of the time.
+// each poll, so about half of their entries seem to be marked.
 func (o *operation) turnLength() int64 {
 	micros := request.Micros(o.Claim)
 	if 0 < o.Claim && o.Claim < time.Second {
@@ -51,7 +51,7 @@ func (s *Store) releaseText(statement releaseStatement, key string) string {
 	return statement.plain
 }
 
-// missedTurnMemory is how long a missed turn makes the releases of its key extend turns.
+// missedTurnMemory is the time after a missed turn in which each new hold ends with an extending release.
 const missedTurnMemory = 10 * time.Second
 
 // missedTurns finds the keys whose waiters miss turns. Keys share slots, and concurrent calls can overwrite
@@ -60,7 +60,7 @@ type missedTurns [64]atomic.Pointer[keyTurns]
 
 type keyTurns struct {
 	key     string
-	counter int64         // when a request last found another waiter ahead
+	counter int64         // the key's counter during another waiter's latest turn
 	until   time.Duration // the uptime at which the latest missed turn is forgotten
 }
 
@@ -77,23 +77,31 @@ func (m *missedTurns) find(key string) keyTurns {
 	return keyTurns{key: key}
 }
 
-func (m *missedTurns) recent(key string) bool {
-	until := m.find(key).until
-	return until > 0 && uptime() < until
-}
+// recent reports whether a turn was missed shortly before the latest request to acquire key.
+func (m *missedTurns) recent(key string) bool { return m.find(key).until > 0 }
 
-// observe records a response. A writer that had a waiter ahead, and still gets the next token, has overtaken it.
-func (m *missedTurns) observe(o *operation, a *reply) {
-	involvesReaders := o.Mode == quorum.ModeShared || a.readers > 0 // they can share a token
-	if o.verb != quorum.VerbAcquire || involvesReaders {
+// observe records a response at the uptime now. If a writer was rejected during another waiter's turn, and
+// still gets the next token, that turn was missed.
+func (m *missedTurns) observe(now time.Duration, o *operation, a *reply) {
+	if o.verb != quorum.VerbAcquire {
 		return
 	}
-	k := m.find(o.Key)
+	before := m.find(o.Key)
+	counter, until := before.counter, before.until
+	if now >= until {
+		until = 0
+	}
 	duringTurn := a.left > 0 && a.left <= request.Micros(min(o.TTL/4, 2*time.Second)) // a holder usually has more time left
+	getsNextToken := counter > 0 && a.token == counter+1
 	switch {
-	case a.word == "held" && (a.rank > 0 || duringTurn):
-		m.slot(o.Key).Store(&keyTurns{o.Key, a.token, k.until})
-	case a.word == "granted" && k.counter > 0 && a.token == k.counter+1:
-		m.slot(o.Key).Store(&keyTurns{o.Key, 0, uptime() + missedTurnMemory})
+	case o.Mode == quorum.ModeShared || a.readers > 0:
+		// Readers can share a token, so it shows nothing.
+	case a.word == "held" && duringTurn:
+		counter = a.token
+	case a.word == "granted" && getsNextToken:
+		counter, until = 0, now+missedTurnMemory
+	}
+	if counter != before.counter || until != before.until {
+		m.slot(o.Key).Store(&keyTurns{o.Key, counter, until})
 	}
 }

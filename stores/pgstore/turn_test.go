@@ -11,15 +11,16 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
-// acquireAfterTurn acquires r after another waiter has used or missed its turn.
+// acquireAfterTurn acquires r after another waiter has had a turn, which it either used or left unused.
 func acquireAfterTurn(t *testing.T, s, others *pgstore.Store, r quorum.Request, missed bool) {
 	t.Helper()
 	holder, ahead := newRequest(r.Key, owner()), queued(r.Key)
+	ahead.Claim, r.TTL = 2*time.Second, r.MaxTTL
 	mustAcquire(t, others, holder)
 	_, _ = others.Acquire(t.Context(), ahead)
+	mustRelease(t, others, holder)
 	_, err := s.Acquire(t.Context(), r)
 	wantOutcome(t, err, quorum.OutcomeContended)
-	mustRelease(t, others, holder)
 	if !missed {
 		mustAcquire(t, others, ahead)
 	}
