@@ -10,7 +10,8 @@ import (
 )
 
 // This file predicts when the auth token expires. A request through the application's wrapper cannot use
-// the relay, so each rejection would cost a warning and a login.
+// the relay, so each rejection would cost a warning and a login. The same applies to the application's
+// own requests, for which renewals keep a JWT valid.
 
 // tokenIdleLimit is how long etcd keeps an unused auth token by default.
 const tokenIdleLimit = 5 * time.Minute
@@ -25,7 +26,7 @@ const (
 type tokenExpiry struct {
 	token     string
 	at        time.Time     // zero if the token is not a JWT, or if doubted is set
-	life      time.Duration // what remained when the store first saw the token
+	life      time.Duration // the estimated lifetime
 	doubted   bool
 	replacing atomic.Bool
 }
@@ -47,12 +48,14 @@ func expiryOf(token string) time.Time {
 	return time.Unix(claims.Exp, 0)
 }
 
-// currentExpiry returns the expiry of the client's token, which the etcd client can replace at any time.
-func (m *logins) currentExpiry() *tokenExpiry {
+// observeToken records and returns the expiry of the client's token, which the etcd client can replace at any time.
+func (m *logins) observeToken() *tokenExpiry {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if token := m.token(); token != m.expiry.token {
-		m.expiry = newTokenExpiry(token, time.Now(), m.expiry.doubted)
+		next := newTokenExpiry(token, time.Now(), m.expiry.doubted)
+		next.life = max(next.life, m.expiry.life) // the token may have been issued long ago
+		m.expiry = next
 	}
 	return m.expiry
 }
@@ -78,7 +81,7 @@ func newTokenExpiry(token string, since time.Time, doubtExpired bool) *tokenExpi
 // expired, and starts to replace one that soon will.
 func (m *logins) refreshIfDue(ctx context.Context) error {
 	l := m.upcoming()
-	expiry := m.currentExpiry()
+	expiry := m.observeToken()
 	expired := time.Now().UnixNano()-m.used.Load() > int64(tokenIdleLimit)
 	if !expiry.at.IsZero() {
 		expired = time.Until(expiry.at) <= 0
@@ -99,6 +102,22 @@ func (m *logins) refreshEarly(ctx context.Context, l *login, e *tokenExpiry, res
 	}
 	if first := !e.replacing.Swap(true); first {
 		m.attemptIfDue(ctx, l)
+	}
+}
+
+// awaitEarlyLogin gives a login of refreshEarly up to closeLimit to finish, because the etcd client would log
+// its cancellation.
+func (m *logins) awaitEarlyLogin() {
+	m.mu.Lock()
+	l := m.next
+	running := l != nil && l.attempts > 0 && m.expiry.replacing.Load()
+	m.mu.Unlock()
+	if !running {
+		return
+	}
+	select {
+	case <-l.done:
+	case <-time.After(closeLimit):
 	}
 }
 

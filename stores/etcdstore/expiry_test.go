@@ -8,6 +8,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 )
 
 func unsignedJWT(expiry time.Time) string {
@@ -32,9 +35,48 @@ func TestExpiryFollowsTheLoginsOfTheEtcdClient(t *testing.T) {
 	}
 }
 
+func TestEarlyLoginIsSentOnceAndDelaysCloseOnlyBriefly(t *testing.T) {
+	for _, takes := range []time.Duration{closeLimit / 2, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			token, results := unsignedJWT(time.Now().Add(time.Minute)), make(chan error, 2)
+			m := newLogins(func(ctx context.Context) error {
+				select {
+				case <-time.After(takes):
+				case <-ctx.Done():
+				}
+				results <- ctx.Err()
+				return ctx.Err()
+			}, nil, func() string { return token })
+			for _, pause := range []time.Duration{0, 55 * time.Second, 2 * loginStall} {
+				time.Sleep(pause)
+				_ = m.refreshIfDue(t.Context())
+			}
+			start := time.Now()
+			m.close()
+			if err := <-results; (err == nil) != (takes < closeLimit) || len(results) > 0 || time.Since(start) > closeLimit {
+				t.Errorf("login of %v = %v, with %d more; close took %v", takes, err, len(results), time.Since(start))
+			}
+		})
+	}
+}
+
+func TestLoginIgnoresAnExpiryInThePast(t *testing.T) {
+	issue := func(_ context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+		reply.(*etcdserverpb.AuthenticateResponse).Token = unsignedJWT(time.Unix(1000, 0))
+		return nil
+	}
+	s, _ := serverlessStore(t, nil, grpc.WithChainUnaryInterceptor(issue))
+	if s.logins.expiry.at.IsZero() {
+		t.Error("the client's first token was not observed")
+	}
+	if err := s.logIn(t.Context()); err != nil || !s.logins.observeToken().at.IsZero() {
+		t.Errorf("logIn = %v, and the next request would log in again", err)
+	}
+}
+
 func TestLateLoginIsNotMistakenForAClockDifference(t *testing.T) {
 	m := newLogins(nil, nil, func() string { return unsignedJWT(time.Unix(1060, 0)) })
-	if m.noteLogin(time.Unix(1000, 0)); m.currentExpiry().at.IsZero() {
+	if m.noteLogin(time.Unix(1000, 0)); m.observeToken().at.IsZero() {
 		t.Error("the token's expiry is ignored")
 	}
 }
@@ -44,7 +86,7 @@ func TestNewRenewalStreamReplacesAnAgingJWT(t *testing.T) {
 		s, methods := serverlessStore(t, nil, rejectStreams(new(int)))
 		s.client().Lease = expiredLeases{s.client().Lease}
 		tokenHolder(s.client()).UpdateAuthToken(unsignedJWT(time.Now().Add(time.Hour)))
-		s.logins.currentExpiry().life = life
+		s.logins.observeToken().life = life
 		_, err := s.renewOnce(t.Context(), 1)
 		if s.logins.running.Wait(); err != nil || len(*methods) != want {
 			t.Errorf("an hour left of %v: renewal = %v after the calls %v, want %d logins", life, err, *methods, want)

@@ -45,7 +45,7 @@ func (s *Store) renewOnce(ctx context.Context, id clientv3.LeaseID) (alive bool,
 	if stream.rpc == nil {
 		stream.nextLogin = s.logins.upcoming()
 		if s.relay() != nil { // the etcd client would log in here, which keeps the token valid for the application too
-			s.logins.refreshEarly(ctx, stream.nextLogin, s.logins.currentExpiry(), renewalReserve)
+			s.logins.refreshEarly(ctx, stream.nextLogin, s.logins.observeToken(), renewalReserve)
 		}
 	}
 	ttl, err := stream.renew(ctx, s.requester().ActiveConnection(), id)

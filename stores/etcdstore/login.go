@@ -148,6 +148,7 @@ func (m *logins) finish(l *login, err error) {
 
 // close ends all attempts and waits for them.
 func (m *logins) close() {
+	m.awaitEarlyLogin()
 	m.mu.Lock()
 	m.cancel()
 	m.mu.Unlock()

@@ -30,6 +30,15 @@ func (s *Store) logIn(ctx context.Context) error {
 	return nil
 }
 
+// openRelay calls newRelay, and starts to measure the lifetime of the token that the client already has.
+func (s *Store) openRelay() *clientv3.Client {
+	relay := newRelay(s.client(), s.logins.intercept)
+	if relay != nil {
+		s.logins.observeToken()
+	}
+	return relay
+}
+
 // authToken returns the current auth token of a client that has a relay.
 func (s *Store) authToken() string {
 	c := s.client()
