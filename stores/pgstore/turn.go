@@ -45,7 +45,7 @@ func newReleaseStatement(place *strings.Replacer, text string) releaseStatement 
 }
 
 func (s *Store) releaseText(statement releaseStatement, key string) string {
-	if s.missedTurns.recent(key) {
+	if pooled, _ := s.MissesNotifications(); pooled && s.missedTurns.recent(key) {
 		return statement.extending
 	}
 	return statement.plain

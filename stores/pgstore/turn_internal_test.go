@@ -38,3 +38,14 @@ func TestOnlyAnUnusedTurnCountsAsMissed(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasesStopExtendingTurnsOnceNotificationsArrive(t *testing.T) {
+	s, statement := new(Store), releaseStatement{"plain", "extending"}
+	s.delivery.failed()
+	s.missedTurns.slot("k").Store(&keyTurns{key: "k", until: missedTurnMemory})
+	before := s.releaseText(statement, "k")
+	s.delivery.succeeded()
+	if after := s.releaseText(statement, "k"); before != statement.extending || after != statement.plain {
+		t.Errorf("the release is %s without notifications, and %s with them", before, after)
+	}
+}
