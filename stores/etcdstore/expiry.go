@@ -106,17 +106,20 @@ func (m *logins) refreshEarly(ctx context.Context, l *login, e *tokenExpiry, res
 }
 
 // awaitEarlyLogin gives a login of refreshEarly up to closeLimit to finish, because the etcd client would log
-// its cancellation.
-func (m *logins) awaitEarlyLogin() {
+// its cancellation. Only the first call waits, so that Close does not outlast the context of StopCleanup.
+func (m *logins) awaitEarlyLogin(ctx context.Context) {
 	m.mu.Lock()
 	l := m.next
 	running := l != nil && l.attempts > 0 && m.expiry.replacing.Load()
+	first := !m.closing
+	m.closing = true
 	m.mu.Unlock()
-	if !running {
+	if !running || !first {
 		return
 	}
 	select {
 	case <-l.done:
+	case <-ctx.Done():
 	case <-time.After(closeLimit):
 	}
 }

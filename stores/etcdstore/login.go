@@ -31,6 +31,7 @@ type logins struct {
 	mu      sync.Mutex
 	next    *login // the login that will replace the current token; nil until it is needed
 	expiry  *tokenExpiry
+	closing bool            // awaitEarlyLogin has been called
 	open    context.Context // canceled by close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -148,7 +149,7 @@ func (m *logins) finish(l *login, err error) {
 
 // close ends all attempts and waits for them.
 func (m *logins) close() {
-	m.awaitEarlyLogin()
+	m.awaitEarlyLogin(context.Background())
 	m.mu.Lock()
 	m.cancel()
 	m.mu.Unlock()
