@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20261231193441-ee6ccd2e51db
+	github.com/quorumlock/quorum v0.0.0-20261231201829-b34526fedaad
 	go.yaml.in/yaml/v3 v3.0.3
 )

@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231193441-ee6ccd2e51db
+	github.com/quorumlock/quorum v0.0.0-20261231201829-b34526fedaad
 	github.com/robfig/cron/v3 v3.0.1
 )

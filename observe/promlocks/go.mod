@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20261231193441-ee6ccd2e51db
+	github.com/quorumlock/quorum v0.0.0-20261231201829-b34526fedaad
 )
 
 require (
