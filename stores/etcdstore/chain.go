@@ -3,94 +3,82 @@ package etcdstore
 import (
 	"context"
 	"reflect"
-	"runtime"
-	"strings"
+	"sync"
+	"unsafe"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // This file finds out whether a connection's first interceptors are etcd's, which the relay omits, or
-// replacements from the application, which it must run. gRPC keeps them where reflection cannot read them.
+// replacements from the application, which it must run. The client's options cannot show that, because the
+// application may have reused their slice, and a test call would be visible to the application.
+//
+// gRPC keeps a chain only in a closure. If gRPC or the compiler changes that closure, each chain counts as
+// a replacement. All interceptors then still run, at the cost of more logins, and relay_test.go fails.
 
-// replacedInterceptors reports which of etcd's interceptors the application has replaced. The options
-// usually show a replacement. They cannot rule one out, because the application may have reused their slice.
-func replacedInterceptors(conn *grpc.ClientConn, live callSettings, options []grpc.DialOption) (unary, stream bool) {
-	unary, stream = replacedBy(options)
-	if !unary {
-		unary = !entersEtcdFirst(func(ctx context.Context) {
-			_ = live.unary(ctx, etcdserverpb.KV_Range_FullMethodName, new(etcdserverpb.RangeRequest), new(etcdserverpb.RangeResponse), conn, dropCall)
-		})
-	}
-	if !stream {
-		stream = !entersEtcdFirst(func(ctx context.Context) {
-			_, _ = live.stream(ctx, &etcdserverpb.Lease_ServiceDesc.Streams[0], conn, etcdserverpb.Lease_LeaseKeepAlive_FullMethodName, dropStream)
-		})
-	}
-	return unary, stream
+// replacedInterceptors reports which of etcd's interceptors the application has replaced.
+func replacedInterceptors(live callSettings) (unary, stream bool) {
+	plain, chained := referenceSettings()
+	return !beginsWith(live.unary, plain.unary, chained.unary), !beginsWith(live.stream, plain.stream, chained.stream)
 }
 
-func dropCall(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
-	return context.Canceled
-}
+// referenceChainLength counts etcd's interceptor and the one that referenceSettings adds.
+const referenceChainLength = 2
 
-func dropStream(context.Context, *grpc.StreamDesc, *grpc.ClientConn, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, context.Canceled
-}
-
-// replacedBy applies each option to a temporary connection, which never connects.
-func replacedBy(options []grpc.DialOption) (unary, stream bool) {
-	for _, option := range options {
-		if option == nil {
-			continue // the application has cleared the slice
+// referenceSettings returns the settings of a client with only etcd's interceptors, and of one with chains.
+var referenceSettings = sync.OnceValues(func() (plain, chained callSettings) {
+	settingsWith := func(options ...grpc.DialOption) (s callSettings) {
+		if c := referenceClient(options...); c != nil {
+			s, _ = callSettingsOf(c.ActiveConnection())
 		}
-		idle, err := grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), option)
-		if err != nil {
-			continue // the option concerns credentials
-		}
-		_ = idle.Close()
-		s, _ := callSettingsOf(idle)
-		unary = unary || (s.unary != nil && len(s.chainedUnary) == 0)
-		stream = stream || (s.stream != nil && len(s.chainedStream) == 0)
+		return s
 	}
-	return unary, stream
+	return settingsWith(), settingsWith(dropAllCalls()...)
+})
+
+// referenceClient returns a closed client that is unrelated to the application's, or nil.
+func referenceClient(options ...grpc.DialOption) *clientv3.Client {
+	return closedClient(clientv3.Config{Endpoints: []string{"unused.invalid"}, DialOptions: options, Logger: zap.NewNop()})
 }
 
-// entersEtcdFirst reports whether call reaches etcd's interceptor before any code of the application.
-// That interceptor begins by reading its context, and a panic stops it there, before it has any effect. An
-// interceptor of the application sees an ordinary canceled call instead; even if it panics, the result is false.
-func entersEtcdFirst(call func(context.Context)) (stopped bool) {
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	defer func() { _, stopped = recover().(probeContext) }()
-	call(probeContext{canceled})
-	return false
+// dropAllCalls chains one interceptor of each kind, which reports success and sends nothing.
+func dropAllCalls() []grpc.DialOption {
+	unary := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		return nil
+	}
+	stream := func(context.Context, *grpc.StreamDesc, *grpc.ClientConn, string, grpc.Streamer, ...grpc.CallOption) (grpc.ClientStream, error) {
+		return nil, nil
+	}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
 }
 
-// probeContext panics when etcd's interceptor reads it.
-type probeContext struct{ context.Context }
-
-func (p probeContext) Value(key any) any {
-	if calledOnlyByEtcd() {
-		panic(p)
-	}
-	return p.Context.Value(key)
+type interceptor interface {
+	grpc.UnaryClientInterceptor | grpc.StreamClientInterceptor
 }
 
-// calledOnlyByEtcd reports whether this package reached the caller through the etcd client, and through
-// no other code except gRPC's.
-func calledOnlyByEtcd() bool {
-	const skip = 3 // runtime.Callers, this function and its caller
-	var stack [16]uintptr
-	frames, inEtcd := runtime.CallersFrames(stack[:runtime.Callers(skip, stack[:])]), false
-	for {
-		switch frame, _ := frames.Next(); {
-		case strings.HasPrefix(frame.Function, reflect.TypeFor[clientv3.Client]().PkgPath()+"."):
-			inEtcd = true
-		case !strings.HasPrefix(frame.Function, reflect.TypeFor[grpc.ClientConn]().PkgPath()):
-			return inEtcd && strings.HasPrefix(frame.Function, reflect.TypeFor[Store]().PkgPath()+".")
-		}
+// beginsWith reports whether live is first, or a chain that begins with it. reference is known to be such a chain.
+func beginsWith[F interceptor](live, first, reference F) bool {
+	if !sameCode(live, reference) {
+		return sameCode(live, first)
 	}
+	known := chainOf(reference)
+	hasExpectedLayout := len(*known) == referenceChainLength && cap(*known) == referenceChainLength
+	return hasExpectedLayout && sameCode((*known)[0], first) && sameCode((*chainOf(live))[0], first)
+}
+
+// sameCode reports whether a and b come from the same function literal or declaration.
+func sameCode[F interceptor](a, b F) bool {
+	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
+}
+
+// chainOf returns the address of the slice that gRPC's closure has captured. A function value points to the
+// address of its code, which the captured variables follow. The caller must check the slice's length first.
+func chainOf[F interceptor](chain F) *[]F {
+	type closure struct {
+		_        uintptr
+		captured []F
+	}
+	return &(*(**closure)(unsafe.Pointer(&chain))).captured
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 )
 
@@ -38,15 +37,15 @@ func newRelay(c *clientv3.Client, intercept grpc.UnaryClientInterceptor) (relay 
 		paceStream(ctx)
 		return next(ctx, desc, c.ActiveConnection(), method, options...)
 	}
-	config.DialOptions, config.Logger = relayOptions(c.ActiveConnection(), settings, config.DialOptions, unary, stream), c.GetLogger()
+	config.DialOptions, config.Logger = relayOptions(settings, unary, stream), c.GetLogger()
 	return closedClient(config)
 }
 
 // relayOptions places unary and stream before the application's interceptors. It takes those from the
 // connection's settings, because the application may have reused the slice of its original options.
-func relayOptions(conn *grpc.ClientConn, s callSettings, original []grpc.DialOption, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
+func relayOptions(s callSettings, unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) []grpc.DialOption {
 	options := []grpc.DialOption{grpc.WithDefaultCallOptions(s.defaults...)}
-	replacesUnary, replacesStream := replacedInterceptors(conn, s, original)
+	replacesUnary, replacesStream := replacedInterceptors(s)
 	if replacesUnary {
 		options = append(options, grpc.WithUnaryInterceptor(unary), grpc.WithChainUnaryInterceptor(s.unary))
 	} else {
@@ -94,14 +93,7 @@ func closedClient(config clientv3.Config) *clientv3.Client {
 // closedClientIntercepts reports whether the calls of a closed client reach its interceptors, which gRPC
 // does not promise.
 var closedClientIntercepts = sync.OnceValue(func() bool {
-	unary := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
-		return nil
-	}
-	stream := func(context.Context, *grpc.StreamDesc, *grpc.ClientConn, string, grpc.Streamer, ...grpc.CallOption) (grpc.ClientStream, error) {
-		return nil, nil
-	}
-	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
-	c := closedClient(clientv3.Config{Endpoints: []string{"unused.invalid"}, DialOptions: options, Logger: zap.NewNop()})
+	c := referenceClient(dropAllCalls()...)
 	if c == nil || c.ActiveConnection() == nil {
 		return false
 	}

@@ -176,8 +176,8 @@ func TestInterceptorsRunAfterTheirOptionsAreOverwritten(t *testing.T) {
 	options := append(make([]grpc.DialOption, 0, 4), grpc.WithUnaryInterceptor(unary), grpc.WithStreamInterceptor(stream), rejectStreams(&chainedStreams))
 	s, _ := serverlessStore(t, nil, options...)
 	clear(options[:2])
-	relay := newRelay(s.client(), s.logins.intercept)
 	calls, streams, chainedStreams = 0, 0, 0
+	relay := newRelay(s.client(), s.logins.intercept)
 	_, _ = relay.Get(t.Context(), "k")
 	_, _ = etcdserverpb.NewLeaseClient(relay.ActiveConnection()).LeaseKeepAlive(t.Context())
 	if calls != 1 || streams != 1 || chainedStreams != 1 {
@@ -190,7 +190,7 @@ func TestEtcdsInterceptorsAreRecognizedWithoutACall(t *testing.T) {
 	s, methods := serverlessStore(t, nil, rejectStreams(&opened))
 	conn := s.client().ActiveConnection()
 	live, _ := callSettingsOf(conn)
-	if unary, stream := replacedInterceptors(conn, live, nil); unary || stream || opened+len(*methods) > 0 {
+	if unary, stream := replacedInterceptors(live); unary || stream || opened+len(*methods) > 0 {
 		t.Errorf("replaced = %v and %v, after %d streams and the calls %v", unary, stream, opened, *methods)
 	}
 }
@@ -201,7 +201,18 @@ func TestReplacedInterceptorIsFoundWithoutItsOption(t *testing.T) {
 	}
 	c := closedClient(clientv3.Config{Endpoints: []string{"unix://" + t.TempDir()}, DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(own)}})
 	live, _ := callSettingsOf(c.ActiveConnection())
-	if unary, stream := replacedInterceptors(c.ActiveConnection(), live, nil); !unary || stream {
+	if unary, stream := replacedInterceptors(live); !unary || stream {
 		t.Errorf("unary replaced = %v, stream replaced = %v; want only the first", unary, stream)
+	}
+}
+
+func TestOtherClosuresAreNotReadAsChains(t *testing.T) {
+	plain, _ := referenceSettings()
+	numbers := [3]int{len(t.Name()), 7, 7}
+	var other grpc.UnaryClientInterceptor = func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		return status.Errorf(codes.Unknown, "%v", numbers)
+	}
+	if beginsWith(other, plain.unary, other) {
+		t.Error("a closure without interceptors seems to begin with etcd's")
 	}
 }
