@@ -58,17 +58,21 @@ func (s *Store) sendCalls(ctx context.Context, calls []*batchCall) {
 // sendBatch executes calls in one transaction. If it fails, they all get its error.
 func (s *Store) sendBatch(ctx context.Context, calls []*batchCall) {
 	r := calls[0].Request.Request
-	needsTickets := false
+	needsTickets, continuesWait := false, false
 	for _, c := range calls {
 		r.Limit = max(r.Limit, c.Request.Limit)
 		needsTickets = needsTickets || c.Request.needsTicket()
+		continuesWait = continuesWait || c.Request.continuesWait()
 	}
 	var response, tickets string
-	text, into := s.sql.batch, []any{&response}
-	if needsTickets && s.mayHaveTickets() {
-		text, into = s.sql.batchWithTickets, []any{&response, &tickets}
+	q := query{text: s.sql.batch, args: s.recordArgs(&r, batchArgs(calls)...), into: []any{&response}}
+	if continuesWait {
+		q.awaitedKeys = "$8::bytea[]"
 	}
-	err := s.callFast(ctx, &r, text, s.recordArgs(&r, batchArgs(calls)...), into)
+	if needsTickets && s.mayHaveTickets() {
+		q.text, q.into = s.sql.batchWithTickets, []any{&response, &tickets}
+	}
+	err := s.callFast(ctx, &r, q)
 	switch {
 	case err == nil:
 		err = cmp.Or(parseBatch(response, calls), raiseTickets(tickets, calls))

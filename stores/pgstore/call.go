@@ -24,6 +24,9 @@ type query struct {
 	// frequent marks the SELECT statements that acquire, extend and release. They may be
 	// prepared, or carry a sweep.
 	frequent bool
+	// awaitedKeys is set in a frequent statement that continues a wait. It is the SQL expression for an
+	// array of the statement's keys.
+	awaitedKeys string
 }
 
 // call is callQuery for an infrequent statement.
@@ -53,6 +56,7 @@ func (s *Store) callQuery(ctx context.Context, r *quorum.Request, q query) error
 // which occur if the default isolation level is above read committed.
 func (s *Store) execute(ctx context.Context, r *quorum.Request, q query) error {
 	s.checkAddress(r.MaxTTL)
+	q = s.withOlderWaiterCheck(q)
 	first, sweeps := s.sweeper.attach(s.sql.sweep, q)
 	err := s.send(ctx, r.Limit, first)
 	if sweeps {

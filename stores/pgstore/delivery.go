@@ -42,13 +42,16 @@ func (d *delivery) succeeded() {
 }
 
 func (d *delivery) failed() {
-	if d.state.Load() < deliveryDoubtful {
+	if !d.failing() {
 		d.state.Store(deliveryDoubtful)
 		return
 	}
 	d.state.Store(deliveryBroken)
 	d.retestAt.Store(int64(uptime() + retestPause))
 }
+
+// failing reports whether the last test failed.
+func (d *delivery) failing() bool { return d.state.Load() >= deliveryDoubtful }
 
 // patience returns how long the next test waits for a notification through a proxy.
 func (d *delivery) patience() time.Duration {
@@ -70,12 +73,14 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 // MissesNotifications reports whether the latest test notification of [Store.Watch] failed to arrive.
 // The waiters of a [quorum.Locker] then poll more often. Once two tests in a row
 // have failed, it also returns advice, which the Locker reports as [quorum.EventAdvice].
+//
+// misses is false for a while after the store has found a waiter of an earlier release, which would starve
+// among faster ones.
 func (s *Store) MissesNotifications() (misses bool, advice error) {
-	state := s.delivery.state.Load()
-	if state == deliveryBroken {
-		return true, errNotDelivered
+	if s.delivery.state.Load() == deliveryBroken {
+		advice = errNotDelivered
 	}
-	return state == deliveryDoubtful, nil
+	return s.delivery.failing() && s.olderWaiters.left() <= 0, advice
 }
 
 // HandoverHint sends a test notification for quorum doctor, and returns advice if a proxy does not

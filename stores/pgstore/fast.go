@@ -54,26 +54,26 @@ func (s *Store) sendFast(ctx context.Context, o *operation) (reply, error) {
 	if !o.hasFastPath() || s.fast.Load() != fastAvailable {
 		return reply{}, errNoFastPath
 	}
-	var text string
 	var args []any
 	switch o.verb {
 	case quorum.VerbAcquire:
-		text = s.sql.fastAcquire
 		args = s.recordArgs(&o.Request, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), request.Micros(o.TTL), o.Floor,
 			[]byte(o.Label), o.Wait.String(), o.ticket(), request.Micros(o.Keep), o.turnLength())
 	case quorum.VerbExtend:
-		text = s.sql.fastExtend
 		args = s.recordArgs(&o.Request, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), request.Micros(o.TTL), o.Floor)
 	default:
-		text, args = s.releaseText(s.sql.fastRelease, o.Key), o.releaseArgs()
+		args = o.releaseArgs()
 	}
 	var line string
 	var leastTicket int64
-	into := []any{&line}
-	if o.needsTicket() && s.mayHaveTickets() {
-		text, into = s.sql.acquireWithTicket, []any{&line, &leastTicket}
+	q := query{text: s.sql.fast[o.verb], args: args, into: []any{&line}}
+	if o.continuesWait() {
+		q.awaitedKeys = "array[$7::bytea]"
 	}
-	if err := s.callFast(ctx, &o.Request, text, args, into); err != nil {
+	if o.needsTicket() && s.mayHaveTickets() {
+		q.text, q.into = s.sql.acquireWithTicket, []any{&line, &leastTicket}
+	}
+	if err := s.callFast(ctx, &o.Request, q); err != nil {
 		return reply{}, err
 	}
 	a, err := parseReply(o.verb, line)
@@ -83,8 +83,9 @@ func (s *Store) sendFast(ctx context.Context, o *operation) (reply, error) {
 
 // callFast calls a function in sql/v2. After errNoFastPath, the next general call finds out which
 // functions exist.
-func (s *Store) callFast(ctx context.Context, r *quorum.Request, text string, args, into []any) error {
-	err := s.callOptional(ctx, r, query{text: text, args: args, into: into, frequent: true})
+func (s *Store) callFast(ctx context.Context, r *quorum.Request, q query) error {
+	q.frequent = true
+	err := s.callOptional(ctx, r, q)
 	if errors.Is(err, errNoFastPath) {
 		s.fast.CompareAndSwap(fastAvailable, fastUnknown)
 	}

@@ -90,9 +90,6 @@ func (s *Store) finish(ctx context.Context, o *operation, a reply, err error) (q
 		return quorum.Grant{}, s.member.Wrap(verbNames[o.verb], o.Key, s.explainExhaustion(ctx, err))
 	}
 	s.sweeper.count(o, &a)
-	if pooled, _ := s.MissesNotifications(); pooled {
-		s.missedTurns.observe(uptime(), o, &a)
-	}
 	if o.verb == quorum.VerbRelease {
 		a.server = s.seen.Load().server
 	} else {
@@ -141,6 +138,8 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 		q.text = s.sql.askLocked
 		ticketText = s.sql.askLockedWithTicket
 		cursor = *s.cleanCursor.Load()
+	} else if o.continuesWait() {
+		q.awaitedKeys = "array[$8::bytea]"
 	}
 	q.args = s.recordArgs(&o.Request, kind, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), o.Mode == quorum.ModeShared,
 		request.Micros(o.TTL), o.Floor, []byte(o.Label), o.Wait.String(), o.Ticket, request.Micros(o.Keep), o.turnLength(),
@@ -168,7 +167,7 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 // release calls the general function for Release.
 func (s *Store) release(ctx context.Context, o *operation) (reply, error) {
 	a, held := reply{word: "not held"}, false
-	err := s.callQuery(ctx, &o.Request, query{text: s.releaseText(s.sql.release, o.Key), args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
+	err := s.callQuery(ctx, &o.Request, query{text: s.sql.release, args: o.releaseArgs(), into: []any{&held, &a.clean}, frequent: true})
 	if held {
 		a.word = "granted"
 	}

@@ -5,6 +5,8 @@ import (
 	_ "embed"
 	"encoding/hex"
 	"strings"
+
+	"github.com/quorumlock/quorum"
 )
 
 //go:embed sql/tables.sql
@@ -61,10 +63,10 @@ type statements struct {
 	setup, version           string
 	makeValues, makeFast     string
 	readVersion, transfer    string
-	ask, askLocked           string
-	release, fastRelease     releaseStatement
-	fastAcquire, fastExtend  string
+	ask, askLocked, release  string
+	fast                     [3]string // indexed by quorum.Verb
 	batch, sweep             string
+	olderWaiter              string
 	readStep, raise, inspect string
 	serves, serve            string
 	listen, notify           string
@@ -171,13 +173,15 @@ func statementsFor(schema string) statements {
 		makeTicket:    place.Replace(ticketSQL),
 		askWithTicket: place.Replace(withTicket(askQuery)), askLockedWithTicket: place.Replace(afterRestart(withTicket(askQuery))),
 		acquireWithTicket: place.Replace(acquireWithTicketQuery), batchWithTickets: place.Replace(batchWithTicketsQuery),
-		fastAcquire: place.Replace(`select SCHEMA.acquire_v2($7,$8,$9,$10,$11,$12,$13,$14,$15,$16,$1,$2,$3,$4,$5,$6)`),
-		fastExtend:  place.Replace(`select SCHEMA.extend_v2($7,$8,$9,$10,$11,$1,$2,$3,$4,$5,$6)`),
-		fastRelease: newReleaseStatement(place, `select SCHEMA.release_v2($1,$2,$3,$4,$5)`),
-		batch:       place.Replace(`select SCHEMA.batch_v2($7,$8,$9,$10,$11,$12,$13,$14,$15,$16,$17,$1,$2,$3,$4,$5,$6)`),
-		sweep:       place.Replace(sweepSQL),
+		fast: [...]string{
+			quorum.VerbAcquire: place.Replace(`select SCHEMA.acquire_v2($7,$8,$9,$10,$11,$12,$13,$14,$15,$16,$1,$2,$3,$4,$5,$6)`),
+			quorum.VerbExtend:  place.Replace(`select SCHEMA.extend_v2($7,$8,$9,$10,$11,$1,$2,$3,$4,$5,$6)`),
+			quorum.VerbRelease: place.Replace(`select SCHEMA.release_v2($1,$2,$3,$4,$5)`),
+		},
+		batch: place.Replace(`select SCHEMA.batch_v2($7,$8,$9,$10,$11,$12,$13,$14,$15,$16,$17,$1,$2,$3,$4,$5,$6)`),
+		sweep: place.Replace(sweepSQL), olderWaiter: place.Replace(olderWaiterSQL),
 		// A release need not be durable: if a crash undoes it, the vote expires.
-		release: newReleaseStatement(place, `select held, clean from SCHEMA.release($1::bytea, $2::bytea, $3::bigint, $4::bigint, $5::bigint)
+		release: place.Replace(`select held, clean from SCHEMA.release($1::bytea, $2::bytea, $3::bigint, $4::bigint, $5::bigint)
 			where set_config('synchronous_commit', 'off', true) <> ''`),
 		readStep: place.Replace(afterRestart(`select word, coalesce(reason, ''), coalesce(step, 0), coalesce(base, 0), coalesce(ends, 0),
 			coalesce(over, false), coalesce(rest, 0), coalesce(server, ''), coalesce(life, 0), coalesce(seen::text, ''),

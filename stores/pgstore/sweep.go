@@ -3,7 +3,6 @@ package pgstore
 import (
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorum"
@@ -55,9 +54,6 @@ func (w *sweeper) attach(format string, q query) (_ query, due bool) {
 	pages := min(owed, maxSweep)
 	if !q.frequent || pages < minSweep || !w.owed.CompareAndSwap(owed, owed-pages) {
 		return q, false
-	}
-	if rest, hasWith := strings.CutPrefix(q.text, "with "); hasWith {
-		q.text = ", " + rest
 	}
 	q.text, q.frequent = fmt.Sprintf(format, pages)+q.text, false
 	return q, true

@@ -1,0 +1,70 @@
+//go:build linux
+
+package pgstore_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/stores/pgstore"
+)
+
+const shortTurn = 100 * time.Millisecond
+
+// sendPaths has each way in which a store can send an Acquire.
+var sendPaths = map[string]func(*testing.T, *pgstore.Store, quorum.Request) error{
+	"fast": sendAcquire,
+	"sweeping": func(t *testing.T, s *pgstore.Store, r quorum.Request) error {
+		s.MakeSweepDue()
+		return sendAcquire(t, s, r)
+	},
+	"batched": func(t *testing.T, s *pgstore.Store, r quorum.Request) error {
+		s.AlwaysBatch()
+		return sendAcquire(t, s, r)
+	},
+	"shared": func(t *testing.T, s *pgstore.Store, r quorum.Request) error {
+		r.Mode = quorum.ModeShared
+		return sendAcquire(t, s, r)
+	},
+}
+
+func sendAcquire(t *testing.T, s *pgstore.Store, r quorum.Request) error {
+	_, err := s.Acquire(t.Context(), r)
+	return err
+}
+
+func TestPooledStorePollsSlowlyBesideAnOlderWaiter(t *testing.T) {
+	direct, schema, p := fresh(t)
+	for name, c := range map[string]struct {
+		change  string // of the other waiter's entry
+		attempt uint32
+		ticket  int64
+		slow    bool
+	}{
+		"older waiter":          {"queue[1].claim = 100000", 2, 0, true},
+		"request with a ticket": {"queue[1].claim = 100000", 2, time.Now().Add(time.Hour).UnixMicro(), true},
+		"expired entry":         {"queue[1].claim = 100000, queue[1].until = 1, first_end = 1", 2, 0, true},
+		"first attempt":         {"queue[1].claim = 100000", 1, 0, false},
+		"current waiter":        {"queue = queue", 2, 0, false},
+	} {
+		for path, send := range sendPaths {
+			t.Run(name+", "+path, func(t *testing.T) {
+				key, pooled := t.Name(), store(t, p, pgstore.Schema(schema))
+				pooled.LoseNotification()
+				mustAcquire(t, pooled, newRequest(key+" finds the fast paths", owner()))
+				mustAcquire(t, direct, newRequest(key, owner()))
+				other, own := queued(key), queuedRequest(key, owner(), c.ticket)
+				other.Claim, own.Claim, own.Owner.Attempt = shortTurn, shortTurn, c.attempt
+				wantOutcome(t, send(t, pooled, other), quorum.OutcomeContended)
+				run(t, p, fmt.Sprintf("update %s.lock set %s where name = $1", schema, c.change), []byte(key))
+
+				wantOutcome(t, send(t, pooled, own), quorum.OutcomeContended)
+				if fast, _ := pooled.MissesNotifications(); fast == c.slow {
+					t.Errorf("MissesNotifications = %v", fast)
+				}
+			})
+		}
+	}
+}
