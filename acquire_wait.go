@@ -24,7 +24,7 @@ func (l *Lease) enqueue() (mayQuery bool) {
 	if mayQuery {
 		l.prepareToQuery()
 	}
-	if l.backend().silentStores() != 0 {
+	if l.backend().silentStores(l.Key()) != 0 {
 		l.endPostponementAhead()
 	}
 	return mayQuery
@@ -209,10 +209,10 @@ func (w *leaseWaiter) Notify(store int, k core.Wake) {
 	w.d.Do(func(now clock.Instant) { w.machine.Notify(now, store, k) })
 }
 
-// silentStores returns the members whose notifications do not arrive.
-func (b *backend) silentStores() (silent core.Mask) {
+// silentStores returns the members in which the waiters for key poll more often.
+func (b *backend) silentStores(key string) (silent core.Mask) {
 	for i, m := range b.set.members {
-		if missesNotifications(m) {
+		if missesNotifications(m, key) {
 			silent = silent.With(i)
 		}
 	}
@@ -221,7 +221,7 @@ func (b *backend) silentStores() (silent core.Mask) {
 
 // noteEndedHold records the release of the lease. The caller holds the driver's lock.
 func (l *Lease) noteEndedHold(now clock.Instant) {
-	if b := l.backend(); b.silentStores() != 0 {
+	if b := l.backend(); b.silentStores(l.Key()) != 0 {
 		b.endedHolds.Add(now, l.Key(), now.Sub(l.started))
 	}
 }
@@ -232,7 +232,7 @@ func (l *Lease) followEndedHold(now clock.Instant) {
 		l.machine.FollowHold(took)
 		// Local waiters are served in order, so the pauses of several postponed ones would add up to a backlog.
 		if !l.settings.neverPostponed && !l.backend().waiters.Awaited(l.Key()) {
-			l.machine.PostponeIfLooping(now, ended, l.backend().silentStores())
+			l.machine.PostponeIfLooping(now, ended, l.backend().silentStores(l.Key()))
 		}
 	}
 }

@@ -176,7 +176,7 @@ func (r *eventReports) storeRecovered(now clock.Instant, s Store, health *teleme
 // advise reports each of a store's warnings once. It runs after every healthy response, because
 // the store may not have finished its checks by the first one.
 func (r *eventReports) advise(s Store, health *telemetry.Health) {
-	if _, advice := notificationState(s); advice != nil && health.NewAdvice(advice.Error()) {
+	if _, advice := notificationState(s, ""); advice != nil && health.NewAdvice(advice.Error()) {
 		r.emit(Event{Kind: EventAdvice, Store: s.Name(), Err: advice})
 	}
 	adviser, ok := As[Adviser](s)

@@ -28,7 +28,7 @@ func (t *transport) Send(ctx context.Context, store int, r *core.Request) driver
 	if err != nil && isIndefinite(a) && ctx.Err() != nil {
 		err = fanout.CallTimeout(r.Limit, r.LimitDerived, err)
 	}
-	return t.reply(store, r.Verb, a, nested, err)
+	return t.reply(store, r.Verb, r.Key, a, nested, err)
 }
 
 // call makes one call to a store. If the store panics the outcome is unknown: it may
@@ -129,15 +129,15 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 			err = fanout.CallTimeout(c.Request.Limit, c.cut, err)
 		}
 	}
-	return c.t.reply(c.sent.Store, c.sent.Verb, a, nestedVotes(g, err), err)
+	return c.t.reply(c.sent.Store, c.sent.Verb, c.Request.Key, a, nestedVotes(g, err), err)
 }
 
 // reply converts a store's response for the driver. If the server has already responded as another
 // member, this member's vote is discarded.
-func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []Vote, err error) driver.Reply {
+func (t *transport) reply(store int, verb core.Verb, key string, a core.Response, nested []Vote, err error) driver.Reply {
 	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err), Dropped: errors.Is(err, batch.ErrSurplus)}
 	a.Settled = verb == core.Acquire && t.set.shape.Nested() && settled(t.set.members[store], nested)
-	a.Silent = a.Outcome == core.Contended && missesNotifications(t.set.members[store])
+	a.Silent = a.Outcome == core.Contended && missesNotifications(t.set.members[store], key)
 	if a.Outcome == core.Mismatch {
 		err = t.set.explain(err)
 	}
@@ -157,16 +157,16 @@ func (t *transport) reply(store int, verb core.Verb, a core.Response, nested []V
 	return r
 }
 
-// missesNotifications reports whether a [Watcher] has found that its notifications do not arrive.
-func missesNotifications(s Store) bool {
-	misses, _ := notificationState(s)
+// missesNotifications reports whether a [Watcher] without notifications wants key to be polled more often.
+func missesNotifications(s Store, key string) bool {
+	misses, _ := notificationState(s, key)
 	return misses
 }
 
 // notificationState calls the optional method of a [Watcher].
-func notificationState(s Store) (misses bool, advice error) {
+func notificationState(s Store, key string) (misses bool, advice error) {
 	if watcher, ok := As[notificationChecker](s); ok {
-		return watcher.MissesNotifications()
+		return watcher.MissesNotifications(key)
 	}
 	return false, nil
 }

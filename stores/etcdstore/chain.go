@@ -15,7 +15,7 @@ import (
 // replacements from the application, which it must run. The client's options cannot show that, because the
 // application may have reused their slice, and a test call would be visible to the application.
 //
-// gRPC keeps a chain only in a closure. If gRPC or the compiler changes that closure, each chain counts as
+// gRPC keeps a chain only in a closure. If the check of that closure's layout fails, each chain counts as
 // a replacement. All interceptors then still run, at the cost of more logins, and relay_test.go fails.
 
 // replacedInterceptors reports which of etcd's interceptors the application has replaced.
@@ -58,14 +58,14 @@ type interceptor interface {
 	grpc.UnaryClientInterceptor | grpc.StreamClientInterceptor
 }
 
-// beginsWith reports whether live is first, or a chain that begins with it. reference is known to be such a chain.
-func beginsWith[F interceptor](live, first, reference F) bool {
+// beginsWith reports whether live is head, or a chain that begins with it. reference is known to be such a chain.
+func beginsWith[F interceptor](live, head, reference F) bool {
 	if !sameCode(live, reference) {
-		return sameCode(live, first)
+		return sameCode(live, head)
 	}
 	known := chainOf(reference)
 	hasExpectedLayout := len(*known) == referenceChainLength && cap(*known) == referenceChainLength
-	return hasExpectedLayout && sameCode((*known)[0], first) && sameCode((*chainOf(live))[0], first)
+	return hasExpectedLayout && sameCode((*known)[0], head) && sameCode((*chainOf(live))[0], head)
 }
 
 // sameCode reports whether a and b come from the same function literal or declaration.
@@ -74,7 +74,8 @@ func sameCode[F interceptor](a, b F) bool {
 }
 
 // chainOf returns the address of the slice that gRPC's closure has captured. A function value points to the
-// address of its code, which the captured variables follow. The caller must check the slice's length first.
+// address of its code, which the captured variables follow. The caller must verify this layout on a chain of
+// known length before it reads an element.
 func chainOf[F interceptor](chain F) *[]F {
 	type closure struct {
 		_        uintptr

@@ -24,9 +24,9 @@ type query struct {
 	// frequent marks the SELECT statements that acquire, extend and release. They may be
 	// prepared, or carry a sweep.
 	frequent bool
-	// awaitedKeys is set in a frequent statement that continues a wait. It is the SQL expression for an
-	// array of the statement's keys.
-	awaitedKeys string
+	// checkedKeys is set in a frequent statement that must look for legacy waiters. It is the SQL expression
+	// for an array of the statement's keys.
+	checkedKeys string
 }
 
 // call is callQuery for an infrequent statement.
@@ -56,7 +56,7 @@ func (s *Store) callQuery(ctx context.Context, r *quorum.Request, q query) error
 // which occur if the default isolation level is above read committed.
 func (s *Store) execute(ctx context.Context, r *quorum.Request, q query) error {
 	s.checkAddress(r.MaxTTL)
-	q = s.withOlderWaiterCheck(q)
+	q = s.withLegacyWaiterCheck(q)
 	first, sweeps := s.sweeper.attach(s.sql.sweep, q)
 	err := s.send(ctx, r.Limit, first)
 	if sweeps {

@@ -74,13 +74,13 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 // The waiters of a [quorum.Locker] then poll more often. Once two tests in a row
 // have failed, it also returns advice, which the Locker reports as [quorum.EventAdvice].
 //
-// misses is false for a while after the store has found a waiter of an earlier release, which would starve
-// among faster ones.
-func (s *Store) MissesNotifications() (misses bool, advice error) {
+// misses is false for 10 s after the store has found a client of an earlier release waiting for key.
+// That client would starve among waiters that poll faster.
+func (s *Store) MissesNotifications(key string) (misses bool, advice error) {
 	if s.delivery.state.Load() == deliveryBroken {
 		advice = errNotDelivered
 	}
-	return s.delivery.failing() && s.olderWaiters.left() <= 0, advice
+	return s.delivery.failing() && s.legacyWaiters.left(key) <= 0, advice
 }
 
 // HandoverHint sends a test notification for quorum doctor, and returns advice if a proxy does not

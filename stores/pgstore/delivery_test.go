@@ -38,7 +38,7 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	}
 	want := func(when string, misses, advises bool) {
 		t.Helper()
-		if got, advice := s.MissesNotifications(); got != misses || errors.Is(advice, request.ErrNotNotified) != advises {
+		if got, advice := s.MissesNotifications("k"); got != misses || errors.Is(advice, request.ErrNotNotified) != advises {
 			t.Errorf("%s: MissesNotifications = %v, %v", when, got, advice)
 		}
 	}

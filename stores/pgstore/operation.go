@@ -138,8 +138,8 @@ func (s *Store) ask(ctx context.Context, o *operation, lockRecord bool) (a reply
 		q.text = s.sql.askLocked
 		ticketText = s.sql.askLockedWithTicket
 		cursor = *s.cleanCursor.Load()
-	} else if o.continuesWait() {
-		q.awaitedKeys = "array[$8::bytea]"
+	} else if s.checksLegacyWaiters(o) {
+		q.checkedKeys = "array[$8::bytea]"
 	}
 	q.args = s.recordArgs(&o.Request, kind, []byte(o.Key), o.Owner.ID[:], int64(o.Owner.Attempt), o.Mode == quorum.ModeShared,
 		request.Micros(o.TTL), o.Floor, []byte(o.Label), o.Wait.String(), o.Ticket, request.Micros(o.Keep), o.turnLength(),

@@ -33,7 +33,7 @@ func (s *pooledStore) Limits() quorum.Limits {
 
 var errPooled = errors.New("notifications do not arrive")
 
-func (s *pooledStore) MissesNotifications() (bool, error) {
+func (s *pooledStore) MissesNotifications(string) (bool, error) {
 	if s.detected.Load() {
 		return true, errPooled
 	}

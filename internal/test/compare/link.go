@@ -139,4 +139,4 @@ func (l *link) detectPooler(ctx context.Context) error {
 }
 
 // MissesNotifications is like the method of pgstore. Releases that predate it do not call it.
-func (l *link) MissesNotifications() (bool, error) { return l.poolerDetected.Load(), nil }
+func (l *link) MissesNotifications(string) (bool, error) { return l.poolerDetected.Load(), nil }

@@ -35,7 +35,7 @@ func sendAcquire(t *testing.T, s *pgstore.Store, r quorum.Request) error {
 	return err
 }
 
-func TestPooledStorePollsSlowlyBesideAnOlderWaiter(t *testing.T) {
+func TestPooledStorePollsSlowlyBesideALegacyWaiter(t *testing.T) {
 	direct, schema, p := fresh(t)
 	for name, c := range map[string]struct {
 		change  string // of the other waiter's entry
@@ -43,7 +43,7 @@ func TestPooledStorePollsSlowlyBesideAnOlderWaiter(t *testing.T) {
 		ticket  int64
 		slow    bool
 	}{
-		"older waiter":          {"queue[1].claim = 100000", 2, 0, true},
+		"legacy waiter":         {"queue[1].claim = 100000", 2, 0, true},
 		"request with a ticket": {"queue[1].claim = 100000", 2, time.Now().Add(time.Hour).UnixMicro(), true},
 		"expired entry":         {"queue[1].claim = 100000, queue[1].until = 1, first_end = 1", 2, 0, true},
 		"first attempt":         {"queue[1].claim = 100000", 1, 0, false},
@@ -61,8 +61,11 @@ func TestPooledStorePollsSlowlyBesideAnOlderWaiter(t *testing.T) {
 				run(t, p, fmt.Sprintf("update %s.lock set %s where name = $1", schema, c.change), []byte(key))
 
 				wantOutcome(t, send(t, pooled, own), quorum.OutcomeContended)
-				if fast, _ := pooled.MissesNotifications(); fast == c.slow {
+				if fast, _ := pooled.MissesNotifications(key); fast == c.slow {
 					t.Errorf("MissesNotifications = %v", fast)
+				}
+				if fast, _ := pooled.MissesNotifications("another key"); !fast {
+					t.Error("another key is polled slowly, although the competitors for it stay fast")
 				}
 			})
 		}
