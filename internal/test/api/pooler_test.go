@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,9 +34,10 @@ func (s *pooledStore) Limits() quorum.Limits {
 
 var errPooled = errors.New("notifications do not arrive")
 
-func (s *pooledStore) MissesNotifications(string) (bool, error) {
+// MissesNotifications is true only for the keys that the tests lock, so that they notice a wrong key.
+func (s *pooledStore) MissesNotifications(key string) (bool, error) {
 	if s.detected.Load() {
-		return true, errPooled
+		return strings.HasPrefix(key, "k") || key == "outer", errPooled
 	}
 	return false, nil
 }

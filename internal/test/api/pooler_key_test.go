@@ -1,0 +1,48 @@
+package api_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// asyncPooledStore is a pooledStore that implements [quorum.Async].
+type asyncPooledStore struct{ *pooledStore }
+
+func (s asyncPooledStore) Begin(c *quorum.Call) bool {
+	go (&asyncStore{Store: s.Store}).carry(c) // exits once the call has ended
+	return true
+}
+
+func TestOnlyKeysThatMissNotificationsArePolledFaster(t *testing.T) {
+	for name, wrap := range map[string]func(*pooledStore) quorum.Store{
+		"synchronous":  func(s *pooledStore) quorum.Store { return s },
+		"asynchronous": func(s *pooledStore) quorum.Store { return asyncPooledStore{s} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := newPoolerServer()
+				holder, _ := server.connect(t, false)
+				store := &pooledStore{Store: server.store}
+				store.detected.Store(true)
+				waiter, links := storetest.NewProcess(t, []quorum.Store{wrap(store)})
+				requests := func() int { return len(links[0].Log(storetest.Verbs(storetest.VerbAcquire))) }
+				polls := func(key string) int {
+					defer must(t, holder, key).Release(t.Context())
+					before := requests()
+					if _, err := waiter.Acquire(t.Context(), key, quorum.Wait(300*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
+						t.Errorf("Acquire(%q) = %v, want ErrHeld", key, err)
+					}
+					return requests() - before
+				}
+				if fast, slow := polls("k"), polls("other"); fast < 2*slow {
+					t.Errorf("the key that misses notifications took %d requests and another %d, want at least twice as many", fast, slow)
+				}
+			})
+		})
+	}
+}
