@@ -15,8 +15,8 @@ import (
 // A legacy waiter belongs to a release that does not detect poolers. Behind one, it polls about once a second,
 // so it misses most turns. It relies on finding the lock unused, and would starve among clients that poll faster.
 //
-// A pooled store that finds a legacy waiter therefore polls that key as slowly. Its other keys are unaffected,
-// because its competitors there would stay fast.
+// A pooled store that finds a legacy waiter therefore polls that key as slowly as the waiter does. Other keys
+// are unaffected, because the store's competitors there would stay fast.
 
 // legacyWaiterMemory is how long a store polls a key slowly after it has found a legacy waiter.
 const legacyWaiterMemory = 10 * time.Second
