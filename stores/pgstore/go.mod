@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20261231201829-b34526fedaad
+	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
 	golang.org/x/sync v0.22.0
 )
 

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231201829-b34526fedaad
+	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
