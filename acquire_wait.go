@@ -24,7 +24,7 @@ func (l *Lease) enqueue() (mayQuery bool) {
 	if mayQuery {
 		l.prepareToQuery()
 	}
-	if l.backend().silentStores(l.Key()) != 0 {
+	if l.backend().postpones.Load() {
 		l.endPostponementAhead()
 	}
 	return mayQuery
@@ -232,6 +232,7 @@ func (l *Lease) followEndedHold(now clock.Instant) {
 		l.machine.FollowHold(took)
 		// Local waiters are served in order, so the pauses of several postponed ones would add up to a backlog.
 		if !l.settings.neverPostponed && !l.backend().waiters.Awaited(l.Key()) {
+			l.backend().postpones.Store(true)
 			l.machine.PostponeIfLooping(now, ended, l.backend().silentStores(l.Key()))
 		}
 	}

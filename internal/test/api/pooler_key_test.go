@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,4 +46,24 @@ func TestOnlyKeysThatMissNotificationsArePolledFaster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// pgstore stops reporting missed notifications when it finds an older client, or when they arrive again.
+func TestPostponedLoopDoesNotDelayOtherGoroutinesAfterFastPollingEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newPoolerServer()
+		defer server.keepBusy(t, 2, timedLock(quorum.Shared()), 70*time.Millisecond)()
+		defer server.keepBusy(t, 2, timedLock(quorum.Shared()), 110*time.Millisecond)()
+		store := &pooledStore{Store: server.store}
+		store.detected.Store(true)
+		locks, _ := storetest.NewProcess(t, []quorum.Store{store}, quorum.Backoff(10*time.Millisecond, 50*time.Millisecond))
+		timedLock()(t, locks, 2*time.Second)
+		time.Sleep(900 * time.Millisecond) // the readers return
+		var loop sync.WaitGroup
+		loop.Go(func() { timedLock()(t, locks, 0) })
+		time.Sleep(1500 * time.Millisecond)
+		store.detected.Store(false)
+		timedLock(quorum.Wait(700*time.Millisecond))(t, locks, 0)
+		loop.Wait()
+	})
 }
