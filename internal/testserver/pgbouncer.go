@@ -19,6 +19,17 @@ import (
 // pool of size connections, and returns its URL. It lives until the test ends.
 func PgBouncer(t testing.TB, node *PostgresNode, size int) (url string) {
 	t.Helper()
+	return startPgBouncer(t, node, "transaction", size)
+}
+
+// SessionPgBouncer is like [PgBouncer], but uses session mode, which delivers notifications.
+func SessionPgBouncer(t testing.TB, node *PostgresNode, size int) (url string) {
+	t.Helper()
+	return startPgBouncer(t, node, "session", size)
+}
+
+func startPgBouncer(t testing.TB, node *PostgresNode, mode string, size int) (url string) {
+	t.Helper()
 	program := Require(t, "pgbouncer")
 	dir := serverDir(t)
 	config := filepath.Join(dir, "pgbouncer.ini")
@@ -41,8 +52,8 @@ func PgBouncer(t testing.TB, node *PostgresNode, size int) (url string) {
 		port := freePort(t)
 		addr = net.JoinHostPort(Host(), strconv.Itoa(port))
 		text := fmt.Sprintf("[databases]\npostgres = host=%s port=%d user=postgres\n[pgbouncer]\n"+
-			"listen_addr = %s\nlisten_port = %d\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\n"+
-			"default_pool_size = %d\nmax_client_conn = 500\nlogfile = %s\npidfile =\n", Host(), node.port, Host(), port, size, p.log)
+			"listen_addr = %s\nlisten_port = %d\nunix_socket_dir =\nauth_type = any\npool_mode = %s\n"+
+			"default_pool_size = %d\nmax_client_conn = 500\nlogfile = %s\npidfile =\n", Host(), node.port, Host(), port, mode, size, p.log)
 		if err = os.WriteFile(config, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -56,7 +56,11 @@ func (s *Store) callQuery(ctx context.Context, r *quorum.Request, q query) error
 // which occur if the default isolation level is above read committed.
 func (s *Store) execute(ctx context.Context, r *quorum.Request, q query) error {
 	s.checkAddress(r.MaxTTL)
-	q = s.withLegacyWaiterCheck(q)
+	if q.checkedKeys != "" {
+		var column string
+		q = s.withLegacyWaiterCheck(q, &column)
+		defer func() { s.noteLegacyWaiters(column) }()
+	}
 	first, sweeps := s.sweeper.attach(s.sql.sweep, q)
 	err := s.send(ctx, r.Limit, first)
 	if sweeps {

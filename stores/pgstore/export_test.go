@@ -62,3 +62,6 @@ func (s *Store) LoseNotification() { s.delivery.failed() }
 
 // MakeSweepDue attaches a sweep to the next request.
 func (s *Store) MakeSweepDue() { s.sweeper.owed.Store(minSweep) }
+
+// AwaitLegacyMarks waits until the store has marked the keys in which it has found legacy waiters.
+func (s *Store) AwaitLegacyMarks() { s.legacyMarks.wait() }

@@ -1,8 +1,8 @@
 package pgstore
 
 import (
-	"database/sql"
-	"encoding/hex"
+	"context"
+	"fmt"
 	"maps"
 	"strings"
 	"sync"
@@ -17,6 +17,9 @@ import (
 //
 // A pooled store that finds a legacy waiter therefore polls that key as slowly as the waiter does. Other keys
 // are unaffected, because the store's competitors there would stay fast.
+//
+// After a missed turn, the waiter is out of the queue until its next poll, so a short-lived process may never see
+// it. The store that finds it therefore marks the key with a tombstone, which every release keeps until it expires.
 
 // legacyWaiterMemory is how long a store polls a key slowly after it has found a legacy waiter.
 const legacyWaiterMemory = 10 * time.Second
@@ -32,10 +35,16 @@ func (o *operation) turnLength() int64 {
 	return micros
 }
 
-// legacyWaiterSQL begins a SELECT with a column that lists those of KEYS that have a legacy waiter. It takes no
-// lock, and sees the queues as they were before the statement removed a waiter that had missed its turn.
-const legacyWaiterSQL = `select (select string_agg(encode(l.name, 'hex'), ' ') from SCHEMA.lock l where l.name = any (KEYS)
-	and exists (select from unnest(l.queue) e where e.claim < 1000000 and e.claim % 2 = 0)), `
+// legacyMarkOwner owns the tombstone that marks a key. It is shorter than the ID of any real owner.
+const legacyMarkOwner = "legacy waiter"
+
+// legacyWaiterSQL begins a SELECT with a column that has a line for each of KEYS: the key in hexadecimal, whether
+// it has a legacy waiter, and the remaining µs of its mark. It takes no lock, and sees the queues as they were
+// before the statement removed a waiter that had missed its turn.
+const legacyWaiterSQL = `select (select coalesce(string_agg(concat_ws(' ', encode(l.name, 'hex'),
+		exists (select from unnest(l.queue) e where e.claim < 1000000 and e.claim % 2 = 0),
+		greatest(l.tomb_until[array_position(l.tomb_owners, '` + legacyMarkOwner + `'::bytea)] - SCHEMA.clock(), 0)), chr(10)), '')
+	from SCHEMA.lock l where l.name = any (KEYS)), `
 
 // checksLegacyWaiters reports whether the statement for o must look for legacy waiters. A first attempt does
 // not, so that an uncontended lock costs nothing more.
@@ -44,13 +53,48 @@ func (s *Store) checksLegacyWaiters(o *operation) bool {
 	return continuesWait && s.delivery.failing() && s.legacyWaiters.left(o.Key) < legacyWaiterMemory/2
 }
 
-// withLegacyWaiterCheck makes q also look for legacy waiters in the queues of q.checkedKeys.
-func (s *Store) withLegacyWaiterCheck(q query) query {
-	if q.checkedKeys != "" {
-		q.text = strings.Replace(s.sql.legacyWaiter, "KEYS", q.checkedKeys, 1) + strings.TrimPrefix(q.text, "select ")
-		q.into = append([]any{&s.legacyWaiters}, q.into...)
-	}
+// withLegacyWaiterCheck makes q also store the column of legacyWaiterSQL for q.checkedKeys in column.
+func (s *Store) withLegacyWaiterCheck(q query, column *string) query {
+	q.text = strings.Replace(s.sql.legacyWaiter, "KEYS", q.checkedKeys, 1) + strings.TrimPrefix(q.text, "select ")
+	q.into = append([]any{column}, q.into...)
 	return q
+}
+
+// noteLegacyWaiters records the column of legacyWaiterSQL. Only a legacy waiter renews a mark, so that
+// clients cannot keep each other slow.
+func (s *Store) noteLegacyWaiters(column string) {
+	var unmarked []string
+	for line := range strings.Lines(column) {
+		var key string
+		var waiting bool
+		var markMicros int64
+		if _, err := fmt.Sscanf(line, "%x %t %d", &key, &waiting, &markMicros); err != nil {
+			continue // the column is only advice, and must not fail a request
+		}
+		markLeft := time.Duration(min(markMicros, legacyWaiterMemory.Microseconds())) * time.Microsecond
+		switch {
+		case waiting && markLeft < legacyWaiterMemory/2:
+			s.legacyWaiters.add(key, legacyWaiterMemory)
+			unmarked = append(unmarked, key)
+		case markLeft > 0:
+			s.legacyWaiters.add(key, markLeft)
+		}
+	}
+	if unmarked != nil {
+		s.legacyMarks.start(0, func() { s.markKeys(unmarked) })
+	}
+}
+
+// markKeys tells other clients that keys have legacy waiters. If a mark is lost, the next client to find the
+// waiter writes it.
+func (s *Store) markKeys(keys []string) {
+	const limit = legacyWaiterMemory / 2
+	ctx, cancel := context.WithTimeout(s.open, limit)
+	defer cancel()
+	for _, key := range keys {
+		args := []any{[]byte(key), []byte(legacyMarkOwner), 0, legacyWaiterMemory.Microseconds(), lockTimeout(limit)}
+		_ = s.send(ctx, limit, query{text: s.sql.release, args: args, into: []any{new(bool), new(bool)}})
+	}
 }
 
 // legacyWaiters remembers the keys that recently had a legacy waiter.
@@ -67,7 +111,8 @@ func (w *legacyWaiters) left(key string) time.Duration {
 	return time.Until(w.until[key])
 }
 
-func (w *legacyWaiters) add(key string) {
+// add remembers key for at least d.
+func (w *legacyWaiters) add(key string, d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
@@ -78,21 +123,7 @@ func (w *legacyWaiters) add(key string) {
 		maps.DeleteFunc(w.until, func(_ string, until time.Time) bool { return now.After(until) })
 		w.pruneAt = now.Add(legacyWaiterMemory)
 	}
-	w.until[key] = now.Add(legacyWaiterMemory)
-}
-
-// Scan implements [sql.Scanner] for the column of legacyWaiterSQL.
-func (w *legacyWaiters) Scan(column any) error {
-	var list sql.NullString
-	if err := list.Scan(column); err != nil {
-		return err
+	if until := now.Add(d); until.After(w.until[key]) {
+		w.until[key] = until
 	}
-	for field := range strings.FieldsSeq(list.String) {
-		key, err := hex.DecodeString(field)
-		if err != nil {
-			return err
-		}
-		w.add(string(key))
-	}
-	return nil
 }

@@ -1,7 +1,9 @@
 package pgstore
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +22,7 @@ func TestFastPollingResumesWhileRequestsKeepArriving(t *testing.T) {
 			for range d / time.Second {
 				time.Sleep(time.Second)
 				if legacyWaiter && s.checksLegacyWaiters(secondAttempt) {
-					s.legacyWaiters.add(secondAttempt.Key)
+					s.legacyWaiters.add(secondAttempt.Key, legacyWaiterMemory)
 				}
 				fast, advice := s.MissesNotifications(secondAttempt.Key)
 				if advice == nil {
@@ -46,7 +48,7 @@ func TestKeysWithLegacyWaitersDoNotAccumulate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w legacyWaiters
 		for i := range 1000 {
-			w.add(fmt.Sprint(i))
+			w.add(fmt.Sprint(i), legacyWaiterMemory)
 			time.Sleep(legacyWaiterMemory / 10)
 		}
 		if n := len(w.until); n < 10 || n > 25 {
@@ -63,4 +65,31 @@ func TestStoreWithNotificationsLooksForNoLegacyWaiters(t *testing.T) {
 	if after := s.checksLegacyWaiters(secondAttempt); !before || after {
 		t.Errorf("the check is %v without notifications, and %v with them", before, after)
 	}
+}
+
+func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var d delivery
+		delayed := func(ctx context.Context, err error) bool {
+			began := time.Now()
+			d.delayRepeatedFailure(ctx, err)
+			return time.Since(began) > 0
+		}
+		d.failed()
+		if delayed(t.Context(), errNotDelivered) {
+			t.Error("the first loss is reported late, although waiters need it to start polling")
+		}
+		d.failed()
+		if !delayed(t.Context(), errNotDelivered) {
+			t.Error("the second loss is reported immediately, which causes an early poll")
+		}
+		if delayed(t.Context(), io.EOF) {
+			t.Error("a broken connection is reported late")
+		}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if delayed(canceled, errNotDelivered) {
+			t.Error("a canceled watch keeps waiting")
+		}
+	})
 }

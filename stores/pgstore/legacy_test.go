@@ -3,6 +3,7 @@
 package pgstore_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"testing"
 	"time"
@@ -69,5 +70,59 @@ func TestPooledStorePollsSlowlyBesideALegacyWaiter(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A legacy waiter that has missed its turn is absent from the queue for longer than many processes wait.
+func TestLaterProcessesLearnOfALegacyWaiterUntilItsMarkExpires(t *testing.T) {
+	direct, schema, p := fresh(t)
+	for path, send := range sendPaths {
+		t.Run(path, func(t *testing.T) {
+			key := t.Name()
+			update := func(change string) {
+				run(t, p, fmt.Sprintf("update %s.lock set %s where name = $1", schema, change), []byte(key))
+			}
+			markEnd := func() int64 {
+				return one[int64](t, p, fmt.Sprintf("select coalesce(tomb_until[1], 0) from %s.lock where name = $1", schema), []byte(key))
+			}
+			newProcessPollsFast := func() bool {
+				s := store(t, p, pgstore.Schema(schema))
+				s.LoseNotification()
+				mustAcquire(t, s, newRequest(rand.Text(), owner())) // finds the fast paths
+				r := queued(key)
+				r.Claim, r.Owner.Attempt = shortTurn, 2
+				wantOutcome(t, send(t, s, r), quorum.OutcomeContended)
+				s.AwaitLegacyMarks()
+				fast, _ := s.MissesNotifications(key)
+				return fast
+			}
+			mustAcquire(t, direct, newRequest(key, owner()))
+			if !newProcessPollsFast() || markEnd() != 0 {
+				t.Fatal("a key without a legacy waiter is marked")
+			}
+			update("queue[1].claim = 100000")
+			newProcessPollsFast()
+			update("queue = null")
+			if newProcessPollsFast() {
+				t.Error("a process polls fast while the legacy waiter is out of the queue")
+			}
+
+			update("tomb_until[1] = tomb_until[1] - 6000000")
+			end := markEnd()
+			newProcessPollsFast()
+			if markEnd() > end {
+				t.Error("a process that found only the mark has extended it")
+			}
+			update("queue[1].claim = 100000")
+			newProcessPollsFast()
+			if markEnd() <= end {
+				t.Error("a process that found the legacy waiter has not extended the mark")
+			}
+
+			update("queue = null, tomb_until[1] = 1")
+			if !newProcessPollsFast() {
+				t.Error("a process polls slowly after the mark has expired")
+			}
+		})
 	}
 }

@@ -69,7 +69,7 @@ type statements struct {
 	legacyWaiter             string
 	readStep, raise, inspect string
 	serves, serve            string
-	listen, notify           string
+	listen                   string
 	durability               string
 
 	makeTicket                          string
@@ -220,7 +220,6 @@ func statementsFor(schema string) statements {
 			from SCHEMA.serve(string_to_array($1::text, ',')::bigint[],
 			string_to_array($2::text, ',')::bigint[], $3::bigint, $4::bigint)`),
 		listen:     `listen "` + channel + `"`,
-		notify:     `select pg_notify('` + channel + `', $1::text)::text || ` + processSQL,
 		durability: `select current_setting('fsync') || ' ' || current_setting('full_page_writes')`,
 	}
 }

@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -54,8 +53,17 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 		err := fmt.Errorf("%w: the driver of the *sql.DB does not support LISTEN; use ListenOn", quorum.ErrUnsupported)
 		return s.member.Wrap(request.Watch, r.Key, err)
 	}
+	err := s.runWatch(ctx, hex.EncodeToString([]byte(r.Key)), notify)
+	if err == nil {
+		return nil
+	}
+	s.delivery.delayRepeatedFailure(ctx, err)
+	return s.member.Wrap(request.Watch, r.Key, explain(err, s.schema, true))
+}
+
+// runWatch watches a hex-encoded key until ctx is canceled or the connection fails.
+func (s *Store) runWatch(ctx context.Context, key string, notify func(quorum.Wake)) error {
 	w := &watch{notify: notify, failed: make(chan error, 1)}
-	key := hex.EncodeToString([]byte(r.Key))
 	if !s.delivery.awaitRetest(ctx) || !s.addWatch(ctx, key, w) {
 		return nil
 	}
@@ -64,7 +72,7 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 	case <-ctx.Done():
 		return nil
 	case err := <-w.failed:
-		return s.member.Wrap(request.Watch, r.Key, explain(err, s.schema, true))
+		return err
 	}
 }
 
@@ -344,37 +352,6 @@ func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c 
 		return nil, "", nil, err
 	}
 	return c, process, end, nil
-}
-
-// testListener makes c listen, and waits for a notification that it sends through the store's pool. If c
-// leads to a proxy, it waits only for patience plus a round trip.
-func (s *Store) testListener(ctx context.Context, c *pgx.Conn, patience time.Duration) (process string, err error) {
-	began := time.Now()
-	// The query returns a row if the process ID was announced by a proxy; see queryRow.
-	listen := fmt.Sprintf("%s; select 1 where pg_backend_pid() <> %d", s.sql.listen, c.PgConn().PID())
-	proxied, err := c.Exec(ctx, listen, pgx.QueryExecModeSimpleProtocol)
-	if err != nil {
-		return "", err
-	}
-	roundTrip, nonce := time.Since(began), "? "+rand.Text()
-	if err := s.send(ctx, listenLimit, query{text: s.sql.notify, args: []any{nonce}, into: []any{&process}}); err != nil {
-		return "", err
-	}
-	if proxied.RowsAffected() > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, patience+roundTrip)
-		defer cancel()
-	}
-	for {
-		switch n, err := c.WaitForNotification(ctx); {
-		case err != nil && ctx.Err() == context.DeadlineExceeded:
-			return "", errNotDelivered
-		case err != nil:
-			return "", err
-		case n.Payload == nonce:
-			return process, nil
-		}
-	}
 }
 
 // closeWithTimeout closes a connection, waiting at most closeLimit for the server.
