@@ -177,7 +177,7 @@ type Response struct {
 	Forced         bool          // the owner's vote was removed by force; Label says by whom
 	QuorumReleased bool          // for a release that must be retried: a quorum of the nested set has acknowledged it
 	Settled        bool          // for Acquire with Config.Composite: no request of a nested set may still arrive
-	Silent         bool          // in a rejection: the store cannot notify this client, and wants the key polled more often
+	Silent         bool          // in a rejection: the store cannot notify this client, which should poll the key more often
 	Share          Share         // for Acquire, from a nested set
 	Retired        bool          // for ReadSets; see SetsResponse
 	Token          int64         // the token of the owner's vote or, in a rejection, the key's counter

@@ -59,7 +59,7 @@ func (s *Store) execute(ctx context.Context, r *quorum.Request, q query) error {
 	if q.checkedKeys != "" {
 		var column string
 		q = s.withLegacyWaiterCheck(q, &column)
-		defer func() { s.noteLegacyWaiters(column) }()
+		defer func() { s.noteLegacyWaiters(column, r.Limit) }()
 	}
 	first, sweeps := s.sweeper.attach(s.sql.sweep, q)
 	err := s.send(ctx, r.Limit, first)

@@ -1,15 +1,10 @@
 package pgstore
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorum/internal/request"
 )
@@ -81,60 +76,6 @@ func (d *delivery) patience() time.Duration {
 func (d *delivery) awaitRetest(ctx context.Context) bool {
 	left := time.Duration(d.retestAt.Load()) - uptime()
 	return left <= 0 || pause(ctx, left)
-}
-
-// testListener makes c listen, if it receives a test notification that is sent through the store's pool. If c
-// leads to a proxy, it waits only for patience plus a round trip.
-//
-// The test has a channel of its own, and removes that of the previous test, because a pooler in transaction mode
-// leaves its server connection listening. PgBouncer logs a warning for each notification there, and version 1.18
-// crashes if one arrives while it cancels a query.
-func (s *Store) testListener(ctx context.Context, c *pgx.Conn, patience time.Duration) (process string, err error) {
-	began, channel := time.Now(), "quorum:test:"+rand.Text()
-	// The query returns a row if the process ID was announced by a proxy; see queryRow.
-	text := fmt.Sprintf(`unlisten *; listen "%s"; select 1 where pg_backend_pid() <> %d`, channel, c.PgConn().PID())
-	result, err := c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
-	if err != nil {
-		return "", err
-	}
-	roundTrip, proxied := time.Since(began), result.RowsAffected() > 0
-	if !proxied {
-		patience = listenLimit
-	}
-	notify := query{text: notifySQL, args: []any{channel}, into: []any{&process}}
-	if expectsDelivery := !proxied || s.delivery.state.Load() == deliveryWorks; expectsDelivery {
-		pending := c.PgConn().Exec(ctx, s.sql.listen) // shares the round trip of the notification
-		err = s.send(ctx, listenLimit, notify)
-		listenErr := pending.Close()
-		if err = cmp.Or(err, listenErr); err != nil {
-			return "", err
-		}
-		return process, awaitNotification(ctx, c, channel, patience+roundTrip)
-	}
-	if err := s.send(ctx, listenLimit, notify); err != nil {
-		return "", err
-	}
-	if err := awaitNotification(ctx, c, channel, patience+roundTrip); err != nil {
-		return "", err
-	}
-	return process, c.PgConn().Exec(ctx, s.sql.listen).Close()
-}
-
-// notifySQL sends a test notification to a channel, and returns the value of processSQL.
-const notifySQL = `select pg_notify($1::text, '')::text || ` + processSQL
-
-// awaitNotification returns errNotDelivered unless c receives a notification on channel within limit.
-func awaitNotification(ctx context.Context, c *pgx.Conn, channel string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		switch n, err := c.WaitForNotification(ctx); {
-		case err != nil && ctx.Err() == context.DeadlineExceeded:
-			return errNotDelivered
-		case err != nil || n.Channel == channel:
-			return err
-		}
-	}
 }
 
 // MissesNotifications reports whether the latest test notification of [Store.Watch] failed to arrive.

@@ -5,7 +5,6 @@ package pgstore_test
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -67,37 +66,5 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	want("after a notification has arrived", false, false)
 	if hint := s.HandoverHint(t.Context()); hint != "" {
 		t.Errorf("hint on a direct connection = %q, want none", hint)
-	}
-}
-
-// PgBouncer logs a warning for each notification on an idle connection. Version 1.18 crashes if one arrives
-// while it cancels a query.
-func TestPoolerIsNotLeftListeningForTurns(t *testing.T) {
-	t.Parallel()
-	_, schema, _ := fresh(t)
-	pooled := pool(t, testserver.PgBouncer(t, shared(t), 1))
-	for range 3 {
-		err := store(t, pooled, pgstore.Schema(schema)).Watch(t.Context(), newRequest("k", quorum.Owner{}), func(quorum.Wake) {})
-		if !errors.Is(err, request.ErrNotNotified) {
-			t.Fatalf("Watch = %v, want a lost notification", err)
-		}
-	}
-	channels := one[[]string](t, pooled, "select array(select pg_listening_channels())")
-	if len(channels) > 1 || slices.Contains(channels, schema+":wake") {
-		t.Errorf("the pooler's connection listens on %q, want at most the channel of the last test", channels)
-	}
-}
-
-func TestWatchThroughAPoolerInSessionMode(t *testing.T) {
-	t.Parallel()
-	_, schema, direct := fresh(t)
-	s := store(t, pool(t, testserver.SessionPgBouncer(t, shared(t), 8)), pgstore.Schema(schema))
-	s.LoseNotification() // the first test would be too brief for a busy machine
-	for _, name := range []string{"after a failed test", "after a successful test"} {
-		t.Run(name, func(t *testing.T) {
-			wakes, _ := watch(t, s, "k")
-			run(t, direct, "select pg_notify($1, encode('k', 'hex'))", schema+":wake")
-			wantChanged(t, wakes, "a notification")
-		})
 	}
 }

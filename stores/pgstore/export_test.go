@@ -64,4 +64,4 @@ func (s *Store) LoseNotification() { s.delivery.failed() }
 func (s *Store) MakeSweepDue() { s.sweeper.owed.Store(minSweep) }
 
 // AwaitLegacyMarks waits until the store has marked the keys in which it has found legacy waiters.
-func (s *Store) AwaitLegacyMarks() { s.legacyMarks.wait() }
+func (s *Store) AwaitLegacyMarks() { s.legacyMarks.pending.Wait() }

@@ -19,7 +19,8 @@ import (
 // are unaffected, because the store's competitors there would stay fast.
 //
 // After a missed turn, the waiter is out of the queue until its next poll, so a short-lived process may never see
-// it. The store that finds it therefore marks the key with a tombstone, which every release keeps until it expires.
+// it. The store that finds it therefore marks the key with a tombstone, which every version keeps until it expires.
+// The server limits its lifetime to twice MaxTTL.
 
 // legacyWaiterMemory is how long a store polls a key slowly after it has found a legacy waiter.
 const legacyWaiterMemory = 10 * time.Second
@@ -61,8 +62,8 @@ func (s *Store) withLegacyWaiterCheck(q query, column *string) query {
 }
 
 // noteLegacyWaiters records the column of legacyWaiterSQL. Only a legacy waiter renews a mark, so that
-// clients cannot keep each other slow.
-func (s *Store) noteLegacyWaiters(column string) {
+// clients cannot keep each other slow. limit is the timeout of the request.
+func (s *Store) noteLegacyWaiters(column string, limit time.Duration) {
 	var unmarked []string
 	for line := range strings.Lines(column) {
 		var key string
@@ -81,16 +82,22 @@ func (s *Store) noteLegacyWaiters(column string) {
 		}
 	}
 	if unmarked != nil {
-		s.legacyMarks.start(0, func() { s.markKeys(unmarked) })
+		s.legacyMarks.pending.Go(func() { s.markKeys(unmarked, timeLeft(s.open, limit)) }) // ends within the timeout
 	}
 }
 
-// markKeys tells other clients that keys have legacy waiters. If a mark is lost, the next client to find the
-// waiter writes it.
-func (s *Store) markKeys(keys []string) {
-	const limit = legacyWaiterMemory / 2
+// legacyMarks tracks the marks that are being written.
+type legacyMarks struct {
+	pending sync.WaitGroup
+	writing sync.Mutex // limits them to one connection
+}
+
+// markKeys marks keys that have legacy waiters. If a mark is lost, the next client to find the waiter writes it.
+func (s *Store) markKeys(keys []string, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(s.open, limit)
 	defer cancel()
+	s.legacyMarks.writing.Lock()
+	defer s.legacyMarks.writing.Unlock()
 	for _, key := range keys {
 		args := []any{[]byte(key), []byte(legacyMarkOwner), 0, legacyWaiterMemory.Microseconds(), lockTimeout(limit)}
 		_ = s.send(ctx, limit, query{text: s.sql.release, args: args, into: []any{new(bool), new(bool)}})

@@ -5,6 +5,7 @@ package pgstore_test
 import (
 	"crypto/rand"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -124,5 +125,32 @@ func TestLaterProcessesLearnOfALegacyWaiterUntilItsMarkExpires(t *testing.T) {
 				t.Error("a process polls slowly after the mark has expired")
 			}
 		})
+	}
+}
+
+func TestConcurrentPollsMarkEveryKeyWithALegacyWaiter(t *testing.T) {
+	const keys = 20
+	s, schema, p := fresh(t)
+	poll := func(i int) {
+		r := queued(fmt.Sprint(i))
+		r.Claim, r.Owner.Attempt = shortTurn, 2
+		if err := sendAcquire(t, s, r); quorum.OutcomeOf(err) != quorum.OutcomeContended {
+			t.Errorf("Acquire(%q) = %v, want a rejection", r.Key, err)
+		}
+	}
+	for i := range keys {
+		mustAcquire(t, s, newRequest(fmt.Sprint(i), owner()))
+		poll(i)
+	}
+	run(t, p, "update "+schema+".lock set queue[1].claim = 100000")
+	s.LoseNotification()
+	var polls sync.WaitGroup
+	for i := range keys {
+		polls.Go(func() { poll(i) })
+	}
+	polls.Wait()
+	s.AwaitLegacyMarks()
+	if n := one[int](t, p, "select count(tomb_owners) from "+schema+".lock"); n != keys {
+		t.Errorf("%d of %d keys are marked", n, keys)
 	}
 }

@@ -69,7 +69,7 @@ type statements struct {
 	legacyWaiter             string
 	readStep, raise, inspect string
 	serves, serve            string
-	listen                   string
+	channel                  string // of notifications
 	durability               string
 
 	makeTicket                          string
@@ -219,7 +219,7 @@ func statementsFor(schema string) statements {
 		serve: place.Replace(`select word, array_to_string(serves, ',')
 			from SCHEMA.serve(string_to_array($1::text, ',')::bigint[],
 			string_to_array($2::text, ',')::bigint[], $3::bigint, $4::bigint)`),
-		listen:     `listen "` + channel + `"`,
+		channel:    channel,
 		durability: `select current_setting('fsync') || ' ' || current_setting('full_page_writes')`,
 	}
 }

@@ -43,8 +43,8 @@ type watch struct {
 // every manual deletion of a row. It does not report expiry. After reconnecting it reports a
 // change, because one may have been missed.
 //
-// Watch fails if a test notification does not arrive. After two such failures in a row, it waits for up
-// to 30 s before it connects again.
+// Watch fails if a test notification does not arrive. A repeated failure takes about 5 s, and the next
+// call waits for up to 30 s before it connects.
 func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.Wake)) error {
 	if err := s.member.Invalid(request.Watch, &r, &s.limits); err != nil {
 		return err
@@ -334,8 +334,7 @@ func (s *Store) receiveUntil(ctx context.Context, c *pgx.Conn) (received bool, e
 	}
 }
 
-// connectListener returns a listening connection and its server's value of processSQL. It verifies
-// delivery with testListener.
+// connectListener returns a listening connection and its server's value of processSQL.
 func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c *pgx.Conn, process string, end func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, listenLimit)
 	defer cancel()
@@ -347,7 +346,7 @@ func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c 
 	if err != nil {
 		return nil, "", nil, err
 	}
-	if process, err = s.testListener(ctx, c, patience); err != nil {
+	if process, err = s.subscribe(ctx, c, patience); err != nil {
 		end()
 		return nil, "", nil, err
 	}

@@ -34,7 +34,7 @@ type Waiter struct {
 	Nested    bool          // the caller already holds a slot
 
 	StoresKeepOrder     bool // they notify a waiter, and free the turnstile of a crashed one soon
-	MissesNotifications bool // some store cannot notify the waiter, and wants the turnstile polled more often
+	MissesNotifications bool // some store cannot notify the waiter, which should poll the turnstile more often
 	CommitsToDisk       bool // some store is an SQL database
 }
 

@@ -1,0 +1,80 @@
+package pgstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// This file makes a connection listen, and sends the test notification.
+//
+// A pooler in transaction mode leaves its server connection listening. PgBouncer logs a warning for each
+// notification there, and version 1.18 crashes if one arrives while it cancels a query. Until delivery has worked,
+// a test therefore uses a quiet channel, and cancels the LISTEN of the previous test on that server connection.
+
+// testChannels is the number of quiet channels. With more, a test reaches fewer of a pooler's connections, but each
+// channel takes an entry in pg_stat_statements.
+const testChannels = 16
+
+// notifySQL sends a notification, and returns the value of processSQL.
+const notifySQL = `select pg_notify($1::text, $2::text)::text || ` + processSQL
+
+func listenSQL(channel string) string { return `listen "` + channel + `"` }
+
+// subscribe makes c listen on the store's channel. It fails unless c receives a notification that is sent through
+// the store's pool. If c leads to a proxy, it waits only for patience plus a round trip.
+func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Duration) (process string, err error) {
+	proven := s.delivery.state.Load() == deliveryWorks
+	channel, listen := s.sql.channel, listenSQL(s.sql.channel)
+	if !proven {
+		channel = fmt.Sprint("quorum:test:", rand.N(testChannels))
+		listen = "unlisten *; " + listenSQL(channel)
+	}
+	began := time.Now()
+	// The query returns a row if the process ID was announced by a proxy; see queryRow.
+	result, err := c.Exec(ctx, fmt.Sprintf("%s; select 1 where pg_backend_pid() <> %d", listen, c.PgConn().PID()),
+		pgx.QueryExecModeSimpleProtocol)
+	if err != nil {
+		return "", err
+	}
+	proxied, limit := result.RowsAffected() > 0, listenLimit
+	if proxied {
+		limit = patience + time.Since(began)
+	}
+
+	nonce := fmt.Sprint("? ", rand.Uint64())
+	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}}
+	if proven || proxied {
+		err = s.send(ctx, listenLimit, notify)
+	} else {
+		// The statements share a round trip. Through a pooler, that would make the test pass whenever they overlap.
+		pending := c.PgConn().Exec(ctx, listenSQL(s.sql.channel))
+		err = s.send(ctx, listenLimit, notify)
+		err = cmp.Or(err, pending.Close())
+	}
+	if err == nil {
+		err = awaitNotification(ctx, c, nonce, limit)
+	}
+	if err == nil && proxied && !proven {
+		err = c.PgConn().Exec(ctx, listenSQL(s.sql.channel)).Close()
+	}
+	return process, err
+}
+
+// awaitNotification returns errNotDelivered unless c receives payload within limit.
+func awaitNotification(ctx context.Context, c *pgx.Conn, payload string, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		switch n, err := c.WaitForNotification(ctx); {
+		case err != nil && ctx.Err() == context.DeadlineExceeded:
+			return errNotDelivered
+		case err != nil || n.Payload == payload:
+			return err
+		}
+	}
+}

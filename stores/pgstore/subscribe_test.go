@@ -1,0 +1,103 @@
+//go:build linux
+
+package pgstore_test
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/pgstore"
+)
+
+// watchStarts reports whether a watch is established within limit.
+func watchStarts(t *testing.T, s *pgstore.Store, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	_ = s.Watch(ctx, newRequest("k", quorum.Owner{}), func(quorum.Wake) { cancel() })
+	return errors.Is(ctx.Err(), context.Canceled)
+}
+
+// PgBouncer logs a warning for each notification on an idle connection. Version 1.18 crashes if one arrives
+// while it cancels a query.
+func TestPoolerIsNotLeftListeningForTurns(t *testing.T) {
+	t.Parallel()
+	_, schema, _ := fresh(t)
+	pooled := pool(t, testserver.PgBouncer(t, shared(t), 1))
+	for range 3 {
+		err := store(t, pooled, pgstore.Schema(schema)).Watch(t.Context(), newRequest("k", quorum.Owner{}), func(quorum.Wake) {})
+		if !errors.Is(err, request.ErrNotNotified) {
+			t.Fatalf("Watch = %v, want a lost notification", err)
+		}
+	}
+	channels := one[[]string](t, pooled, "select array(select pg_listening_channels())")
+	if len(channels) > 1 || slices.Contains(channels, schema+":wake") {
+		t.Errorf("the pooler's connection listens on %q, want at most the channel of the last test", channels)
+	}
+}
+
+func TestWatchThroughAPoolerInSessionMode(t *testing.T) {
+	t.Parallel()
+	_, schema, direct := fresh(t)
+	s := store(t, pool(t, testserver.SessionPgBouncer(t, shared(t), 8)), pgstore.Schema(schema))
+	s.LoseNotification() // the first test would be too brief for a busy machine
+	for _, name := range []string{"after a failed test", "after a successful test"} {
+		t.Run(name, func(t *testing.T) {
+			wakes, _ := watch(t, s, "k")
+			run(t, direct, "select pg_notify($1, encode('k', 'hex'))", schema+":wake")
+			wantChanged(t, wakes, "a notification")
+		})
+	}
+}
+
+// listenTracer records the distinct LISTEN statements of a connection.
+type listenTracer map[string]bool
+
+func (l listenTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	l[regexp.MustCompile(`listen ".*?"`).FindString(query.SQL)] = true
+	return ctx
+}
+
+func (listenTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+// Each distinct LISTEN takes an entry in pg_stat_statements, which would evict those of the application.
+func TestWatchesUseFewChannels(t *testing.T) {
+	t.Parallel()
+	_, schema, p := fresh(t)
+	config, statements := p.Config().ConnConfig, listenTracer{}
+	config.Tracer = statements
+	for range 40 {
+		if !watchStarts(t, store(t, p, pgstore.Schema(schema), pgstore.ListenOn(config)), time.Minute) {
+			t.Fatal("a watch has failed")
+		}
+	}
+	if n := len(statements); n == 0 || n > 20 {
+		t.Errorf("40 stores sent %d distinct statements, want 1 to 20", n)
+	}
+}
+
+func TestNoWatchStartsAfterAMoveToAPoolerInTransactionMode(t *testing.T) {
+	t.Parallel()
+	s, _, direct := fresh(t)
+	var route atomic.Pointer[pgx.ConnConfig]
+	s.ListenThrough(route.Load)
+	route.Store(direct.Config().ConnConfig)
+	if !watchStarts(t, s, time.Minute) {
+		t.Fatal("the direct watch has failed")
+	}
+	route.Store(pool(t, testserver.PgBouncer(t, shared(t), 2)).Config().ConnConfig)
+	for range 60 {
+		if watchStarts(t, s, 50*time.Millisecond) {
+			t.Fatal("a watch has started, although it will receive no notifications")
+		}
+	}
+}
