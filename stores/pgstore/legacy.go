@@ -20,10 +20,13 @@ import (
 //
 // After a missed turn, the waiter is out of the queue until its next poll, so a short-lived process may never see
 // it. The store that finds it therefore marks the key with a tombstone, which every version keeps until it expires.
-// The server limits its lifetime to twice MaxTTL.
+// The server limits a tombstone's lifetime to twice MaxTTL.
 
 // legacyWaiterMemory is how long a store polls a key slowly after it has found a legacy waiter.
 const legacyWaiterMemory = 10 * time.Second
+
+// legacyRecheck is the remaining time below which a store looks for the waiter again, and renews the mark.
+const legacyRecheck = legacyWaiterMemory / 2
 
 // turnLength returns the duration of o's turn in µs. Below a second, it is odd, which distinguishes o from a
 // legacy waiter. Such a waiter requests 100 ms, or a multiple of the round trip on a slow network, where only
@@ -51,7 +54,7 @@ const legacyWaiterSQL = `select (select coalesce(string_agg(concat_ws(' ', encod
 // not, so that an uncontended lock costs nothing more.
 func (s *Store) checksLegacyWaiters(o *operation) bool {
 	continuesWait := o.verb == quorum.VerbAcquire && o.Kind == quorum.KindNew && o.Owner.Attempt > 1
-	return continuesWait && s.delivery.failing() && s.legacyWaiters.left(o.Key) < legacyWaiterMemory/2
+	return continuesWait && s.delivery.failing() && s.legacyWaiters.left(o.Key) <= legacyRecheck
 }
 
 // withLegacyWaiterCheck makes q also store the column of legacyWaiterSQL for q.checkedKeys in column.
@@ -74,8 +77,8 @@ func (s *Store) noteLegacyWaiters(column string, limit time.Duration) {
 		}
 		markLeft := time.Duration(min(markMicros, legacyWaiterMemory.Microseconds())) * time.Microsecond
 		switch {
-		case waiting && markLeft < legacyWaiterMemory/2:
-			s.legacyWaiters.add(key, legacyWaiterMemory)
+		case waiting && markLeft < legacyRecheck:
+			s.legacyWaiters.add(key, legacyRecheck) // each poll looks again until the mark is written
 			unmarked = append(unmarked, key)
 		case markLeft > 0:
 			s.legacyWaiters.add(key, markLeft)
@@ -88,11 +91,11 @@ func (s *Store) noteLegacyWaiters(column string, limit time.Duration) {
 
 // legacyMarks tracks the marks that are being written.
 type legacyMarks struct {
-	pending sync.WaitGroup
-	writing sync.Mutex // limits them to one connection
+	pending sync.WaitGroup // lets tests wait for the writes
+	writing sync.Mutex     // serializes the writes, so that they use one connection
 }
 
-// markKeys marks keys that have legacy waiters. If a mark is lost, the next client to find the waiter writes it.
+// markKeys marks as many of keys as it can within limit.
 func (s *Store) markKeys(keys []string, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(s.open, limit)
 	defer cancel()
@@ -100,7 +103,11 @@ func (s *Store) markKeys(keys []string, limit time.Duration) {
 	defer s.legacyMarks.writing.Unlock()
 	for _, key := range keys {
 		args := []any{[]byte(key), []byte(legacyMarkOwner), 0, legacyWaiterMemory.Microseconds(), lockTimeout(limit)}
-		_ = s.send(ctx, limit, query{text: s.sql.release, args: args, into: []any{new(bool), new(bool)}})
+		err := s.send(ctx, limit, query{text: s.sql.release, args: args, into: []any{new(bool), new(bool)}})
+		if err != nil {
+			return
+		}
+		s.legacyWaiters.add(key, legacyWaiterMemory)
 	}
 }
 

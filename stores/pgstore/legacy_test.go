@@ -3,11 +3,17 @@
 package pgstore_test
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/stores/pgstore"
@@ -152,5 +158,45 @@ func TestConcurrentPollsMarkEveryKeyWithALegacyWaiter(t *testing.T) {
 	s.AwaitLegacyMarks()
 	if n := one[int](t, p, "select count(tomb_owners) from "+schema+".lock"); n != keys {
 		t.Errorf("%d of %d keys are marked", n, keys)
+	}
+}
+
+// markLoser cancels the first statement that writes a mark.
+type markLoser struct{ lost atomic.Bool }
+
+func (m *markLoser) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	if !strings.Contains(query.SQL, ".release(") || m.lost.Load() {
+		return ctx
+	}
+	m.lost.Store(true)
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx
+}
+
+func (*markLoser) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestNextPollRepeatsALostMark(t *testing.T) {
+	direct, schema, p := fresh(t)
+	config := p.Config()
+	config.ConnConfig.Tracer = new(markLoser)
+	lossy, err := pgxpool.NewWithConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lossy.Close()
+	s := store(t, lossy, pgstore.Schema(schema))
+	s.LoseNotification()
+	mustAcquire(t, direct, newRequest("k", owner()))
+	wantOutcome(t, sendAcquire(t, direct, queued("k")), quorum.OutcomeContended)
+	run(t, p, "update "+schema+".lock set queue[1].claim = 100000")
+	for poll, want := range []int{0, 1} {
+		r := queued("k")
+		r.Owner.Attempt = 2
+		wantOutcome(t, sendAcquire(t, s, r), quorum.OutcomeContended)
+		s.AwaitLegacyMarks()
+		if n := one[int](t, p, "select count(tomb_owners) from "+schema+".lock"); n != want {
+			t.Errorf("%d keys are marked after poll %d, want %d", n, poll+1, want)
+		}
 	}
 }

@@ -69,7 +69,7 @@ type statements struct {
 	legacyWaiter             string
 	readStep, raise, inspect string
 	serves, serve            string
-	channel                  string // of notifications
+	channel                  string // carries the notifications about locks
 	durability               string
 
 	makeTicket                          string

@@ -13,11 +13,13 @@ import (
 // This file makes a connection listen, and sends the test notification.
 //
 // A pooler in transaction mode leaves its server connection listening. PgBouncer logs a warning for each
-// notification there, and version 1.18 crashes if one arrives while it cancels a query. Until delivery has worked,
-// a test therefore uses a quiet channel, and cancels the LISTEN of the previous test on that server connection.
+// notification there, and version 1.18 crashes if one arrives while it cancels a query. Until a test has passed,
+// tests therefore use channels that carry no lock notifications, and first remove earlier subscriptions.
+// Behind a pooler in session mode, that costs one round trip per store. UNLISTEN after a failed test would not
+// suffice, because it often reaches another server connection.
 
-// testChannels is the number of quiet channels. With more, a test reaches fewer of a pooler's connections, but each
-// channel takes an entry in pg_stat_statements.
+// testChannels is the number of channels for tests. With more, a test reaches fewer of a pooler's connections,
+// but each channel adds an entry per role to pg_stat_statements.
 const testChannels = 16
 
 // notifySQL sends a notification, and returns the value of processSQL.
@@ -51,7 +53,8 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	if proven || proxied {
 		err = s.send(ctx, listenLimit, notify)
 	} else {
-		// The statements share a round trip. Through a pooler, that would make the test pass whenever they overlap.
+		// LISTEN and NOTIFY run concurrently to save a round trip. A pooler in transaction mode would forward
+		// the notification while LISTEN runs, so the test would pass wrongly.
 		pending := c.PgConn().Exec(ctx, listenSQL(s.sql.channel))
 		err = s.send(ctx, listenLimit, notify)
 		err = cmp.Or(err, pending.Close())

@@ -43,8 +43,8 @@ type watch struct {
 // every manual deletion of a row. It does not report expiry. After reconnecting it reports a
 // change, because one may have been missed.
 //
-// Watch fails if a test notification does not arrive. A repeated failure takes about 5 s, and the next
-// call waits for up to 30 s before it connects.
+// Watch fails if a test notification does not arrive. If the previous test also failed, Watch returns the
+// error after about 5 s, and the store does not test again for 30 s.
 func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.Wake)) error {
 	if err := s.member.Invalid(request.Watch, &r, &s.limits); err != nil {
 		return err
