@@ -22,7 +22,7 @@ import (
 // it. The store that finds it therefore marks the key with a tombstone, which every version keeps until it expires.
 // The server limits a tombstone's lifetime to twice MaxTTL.
 
-// legacyWaiterMemory is how long a store polls a key slowly after it has found a legacy waiter.
+// legacyWaiterMemory is the lifetime of a mark.
 const legacyWaiterMemory = 10 * time.Second
 
 // legacyRecheck is the remaining time below which a store looks for the waiter again, and renews the mark.

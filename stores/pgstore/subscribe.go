@@ -59,10 +59,13 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 		err = s.send(ctx, listenLimit, notify)
 		err = cmp.Or(err, pending.Close())
 	}
-	if err == nil {
-		err = awaitNotification(ctx, c, nonce, limit)
+	if err != nil {
+		return "", err
 	}
-	if err == nil && proxied && !proven {
+	if err := awaitNotification(ctx, c, nonce, limit); err != nil {
+		return "", err
+	}
+	if proxied && !proven {
 		err = c.PgConn().Exec(ctx, listenSQL(s.sql.channel)).Close()
 	}
 	return process, err
