@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
+	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
 	go.yaml.in/yaml/v3 v3.0.3
 )

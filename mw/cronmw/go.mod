@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
+	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
 	github.com/robfig/cron/v3 v3.0.1
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
+	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

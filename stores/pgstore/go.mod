@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
+	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
 	golang.org/x/sync v0.22.0
 )
 

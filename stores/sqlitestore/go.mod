@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20261231235304-562abd1b233b
+	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
 	modernc.org/sqlite v1.62.0
 )
 
