@@ -90,17 +90,15 @@ func (a application) replica(t *testing.T, edits ...func(*pgx.ConnConfig)) (*sql
 	return db, guard
 }
 
-// beforeCommit is a tracer that runs while a transaction is open and its connection is silent.
-type beforeCommit func()
-
-func (f beforeCommit) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
-	if query.SQL == "commit" {
-		f()
+// beforeCommit returns a tracer that calls f while a transaction is open and its connection is silent.
+func beforeCommit(f func()) beforeQuery {
+	return func(ctx context.Context, sql string) context.Context {
+		if sql == "commit" {
+			f()
+		}
+		return context.WithoutCancel(ctx) // a frozen process does not notice that it lost its lock
 	}
-	return context.WithoutCancel(ctx) // a frozen process does not notice that it lost its lock
 }
-
-func (beforeCommit) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 func TestFenceOfAFrozenHolderDoesNotBlockItsSuccessor(t *testing.T) {
 	t.Parallel()

@@ -177,3 +177,12 @@ func one[T any](t testing.TB, p *pgxpool.Pool, text string, args ...any) (value 
 	}
 	return value
 }
+
+// beforeQuery is a tracer that runs before each statement, and returns the statement's context.
+type beforeQuery func(ctx context.Context, sql string) context.Context
+
+func (f beforeQuery) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	return f(ctx, query.SQL)
+}
+
+func (beforeQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}

@@ -2,11 +2,14 @@ package pgstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorum"
 )
@@ -67,28 +70,39 @@ func TestStoreWithNotificationsLooksForNoLegacyWaiters(t *testing.T) {
 	}
 }
 
+// failingListener is a database whose LISTEN connections fail with err.
+type failingListener struct {
+	database
+	err error
+}
+
+func (f failingListener) listener(context.Context) (*pgx.Conn, func(), error) { return nil, nil, f.err }
+
 func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var d delivery
+		s := &Store{limits: quorum.Limits{Watches: true}}
 		delayed := func(ctx context.Context, err error) bool {
+			s.db = failingListener{err: err}
+			s.SkipRetestPause()
 			began := time.Now()
-			d.delayRepeatedFailure(ctx, err)
-			return time.Since(began) > 0
+			got := s.Watch(ctx, quorum.Request{Key: "k"}, nil)
+			if !errors.Is(got, err) {
+				t.Fatalf("Watch = %v, want %v", got, err)
+			}
+			return time.Since(began) > time.Second
 		}
-		d.failed()
 		if delayed(t.Context(), errNotDelivered) {
 			t.Error("the first loss is reported late, although waiters need it to start polling")
 		}
-		d.failed()
 		if !delayed(t.Context(), errNotDelivered) {
 			t.Error("the second loss is reported immediately, which causes an early poll")
 		}
 		if delayed(t.Context(), io.EOF) {
 			t.Error("a broken connection is reported late")
 		}
-		canceled, cancel := context.WithCancel(t.Context())
-		cancel()
-		if delayed(canceled, errNotDelivered) {
+		brief, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if delayed(brief, errNotDelivered) {
 			t.Error("a canceled watch keeps waiting")
 		}
 	})

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
@@ -161,25 +160,24 @@ func TestConcurrentPollsMarkEveryKeyWithALegacyWaiter(t *testing.T) {
 	}
 }
 
-// markLoser cancels the first statement that writes a mark.
-type markLoser struct{ lost atomic.Bool }
-
-func (m *markLoser) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
-	if !strings.Contains(query.SQL, ".release(") || m.lost.Load() {
+// loseFirstMark returns a tracer that cancels the first statement that writes a mark.
+func loseFirstMark() beforeQuery {
+	var lost atomic.Bool
+	return func(ctx context.Context, sql string) context.Context {
+		if !strings.Contains(sql, ".release(") || lost.Load() {
+			return ctx
+		}
+		lost.Store(true)
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
 		return ctx
 	}
-	m.lost.Store(true)
-	ctx, cancel := context.WithCancel(ctx)
-	cancel()
-	return ctx
 }
-
-func (*markLoser) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 func TestNextPollRepeatsALostMark(t *testing.T) {
 	direct, schema, p := fresh(t)
 	config := p.Config()
-	config.ConnConfig.Tracer = new(markLoser)
+	config.ConnConfig.Tracer = loseFirstMark()
 	lossy, err := pgxpool.NewWithConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
