@@ -95,7 +95,7 @@ type legacyMarks struct {
 	writing sync.Mutex     // serializes the writes, so that they use one connection
 }
 
-// markKeys marks as many of keys as it can within limit.
+// markKeys marks keys within limit. It stops at the first error, because the next poll of each key tries again.
 func (s *Store) markKeys(keys []string, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(s.open, limit)
 	defer cancel()

@@ -66,6 +66,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 		return "", err
 	}
 	if proxied && !proven {
+		// If watches started before this finished, every waiter would have to poll again for a missed turn.
 		err = c.PgConn().Exec(ctx, listenSQL(s.sql.channel)).Close()
 	}
 	return process, err

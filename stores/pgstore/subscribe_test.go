@@ -45,36 +45,45 @@ func TestPoolerIsNotLeftListeningForTurns(t *testing.T) {
 	}
 }
 
-func TestWatchThroughAPoolerInSessionMode(t *testing.T) {
+func TestWatchInSessionModeMissesNoTurnAfterItStarts(t *testing.T) {
 	t.Parallel()
+	const announceTurn = "select pg_notify($1, 'turn ' || encode('k', 'hex') || ' owner 1')"
 	_, schema, direct := fresh(t)
 	s := store(t, pool(t, testserver.SessionPgBouncer(t, shared(t), 8)), pgstore.Schema(schema))
 	s.LoseNotification() // the first test would be too brief for a busy machine
 	for _, name := range []string{"after a failed test", "after a successful test"} {
 		t.Run(name, func(t *testing.T) {
-			wakes, _ := watch(t, s, "k")
-			run(t, direct, "select pg_notify($1, encode('k', 'hex'))", schema+":wake")
-			wantChanged(t, wakes, "a notification")
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			// The callback blocks the listener, so the turn is lost unless LISTEN has already finished.
+			var got []quorum.WakeKind
+			err := s.Watch(ctx, newRequest("k", quorum.Owner{}), func(w quorum.Wake) {
+				got = append(got, w.Kind)
+				if len(got) > 1 {
+					cancel()
+					return
+				}
+				if _, err := direct.Exec(t.Context(), announceTurn, schema+":wake"); err != nil {
+					t.Error(err)
+				}
+			})
+			want := []quorum.WakeKind{quorum.WakeStarted, quorum.WakeTurn}
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("Watch = %v after %v, want nil after %v", err, got, want)
+			}
 		})
 	}
 }
-
-// listenTracer records the distinct LISTEN statements of a connection.
-type listenTracer map[string]bool
-
-func (l listenTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
-	l[regexp.MustCompile(`listen ".*?"`).FindString(query.SQL)] = true
-	return ctx
-}
-
-func (listenTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 // Each distinct LISTEN takes an entry in pg_stat_statements, which would evict those of the application.
 func TestWatchesUseFewChannels(t *testing.T) {
 	t.Parallel()
 	_, schema, p := fresh(t)
-	config, statements := p.Config().ConnConfig, listenTracer{}
-	config.Tracer = statements
+	config, statements := p.Config().ConnConfig, map[string]bool{}
+	config.Tracer = beforeQuery(func(ctx context.Context, sql string) context.Context {
+		statements[regexp.MustCompile(`listen ".*?"`).FindString(sql)] = true
+		return ctx
+	})
 	for range 40 {
 		if !watchStarts(t, store(t, p, pgstore.Schema(schema), pgstore.ListenOn(config)), time.Minute) {
 			t.Fatal("a watch has failed")
