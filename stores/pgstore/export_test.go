@@ -50,6 +50,7 @@ func (s *Store) SweepStatement() string { return fmt.Sprintf(s.sql.sweep, minSwe
 func (s *Store) ListenThrough(config func() *pgx.ConnConfig) { s.direct = config }
 
 // SkipRetestPause lets the next watch test the delivery of notifications immediately.
+// Zero would not suffice, because the uptime is negative in virtual time.
 func (s *Store) SkipRetestPause() { s.delivery.retestAt.Store(int64(uptime())) }
 
 // NoteRepeat records that an Acquire has been sent twice.

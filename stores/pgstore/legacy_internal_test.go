@@ -81,7 +81,7 @@ func (f failingListener) listener(context.Context) (*pgx.Conn, func(), error) { 
 func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{limits: quorum.Limits{Watches: true}}
-		delayed := func(ctx context.Context, err error) bool {
+		delay := func(ctx context.Context, err error) time.Duration {
 			s.db = failingListener{err: err}
 			s.SkipRetestPause()
 			began := time.Now()
@@ -89,20 +89,20 @@ func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
 			if !errors.Is(got, err) {
 				t.Fatalf("Watch = %v, want %v", got, err)
 			}
-			return time.Since(began) > time.Second
+			return time.Since(began)
 		}
-		if delayed(t.Context(), errNotDelivered) {
+		if delay(t.Context(), errNotDelivered) > 0 {
 			t.Error("the first loss is reported late, although waiters need it to start polling")
 		}
-		if !delayed(t.Context(), errNotDelivered) {
-			t.Error("the second loss is reported immediately, which causes an early poll")
+		if delay(t.Context(), errNotDelivered) < listenLimit-laterPatience {
+			t.Error("the second loss is reported too soon, which causes an early poll")
 		}
-		if delayed(t.Context(), io.EOF) {
+		if delay(t.Context(), io.EOF) > 0 {
 			t.Error("a broken connection is reported late")
 		}
 		brief, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if delayed(brief, errNotDelivered) {
+		if delay(brief, errNotDelivered) > time.Millisecond {
 			t.Error("a canceled watch keeps waiting")
 		}
 	})
