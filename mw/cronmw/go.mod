@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
+	github.com/quorumlock/quorum v0.0.0-20270101061139-a6208f6f8db0
 	github.com/robfig/cron/v3 v3.0.1
 )

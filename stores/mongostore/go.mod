@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270101030238-0a88911265c2
+	github.com/quorumlock/quorum v0.0.0-20270101061139-a6208f6f8db0
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 
