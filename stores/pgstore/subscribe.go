@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // This file makes a connection listen, and sends the test notification.
@@ -21,6 +22,15 @@ import (
 // testChannels is the number of channels for tests. With more, a test reaches fewer of a pooler's connections,
 // but each channel adds an entry per role to pg_stat_statements.
 const testChannels = 16
+
+// graceFor returns how long a statement of a test may continue after its watch ends. If it is interrupted, pgx
+// closes the connection and sends a cancel request, which a pooler should not receive during a notification.
+func graceFor(proxied bool) time.Duration {
+	if proxied {
+		return 100 * time.Millisecond
+	}
+	return 0
+}
 
 // notifySQL sends a notification, and returns the value of processSQL.
 const notifySQL = `select pg_notify($1::text, $2::text)::text || ` + processSQL
@@ -38,8 +48,9 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 	began := time.Now()
 	// The query returns a row if the process ID was announced by a proxy; see queryRow.
-	result, err := c.Exec(ctx, fmt.Sprintf("%s; select 1 where pg_backend_pid() <> %d", listen, c.PgConn().PID()),
-		pgx.QueryExecModeSimpleProtocol)
+	listen += fmt.Sprint("; select 1 where pg_backend_pid() <> ", c.PgConn().PID())
+	probablyProxied := s.delivery.failing()
+	result, err := execWithGrace(ctx, c, listen, graceFor(probablyProxied))
 	if err != nil {
 		return "", err
 	}
@@ -49,7 +60,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 
 	nonce := fmt.Sprint("? ", rand.Uint64())
-	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}}
+	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, grace: graceFor(proxied)}
 	if proven || proxied {
 		err = s.send(ctx, listenLimit, notify)
 	} else {
@@ -67,9 +78,15 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 	if proxied && !proven {
 		// If watches started before this finished, every waiter would have to poll again for a missed turn.
-		err = c.PgConn().Exec(ctx, listenSQL(s.sql.channel)).Close()
+		_, err = execWithGrace(ctx, c, listenSQL(s.sql.channel), graceFor(proxied))
 	}
 	return process, err
+}
+
+func execWithGrace(ctx context.Context, c *pgx.Conn, text string, grace time.Duration) (pgconn.CommandTag, error) {
+	ctx, end := withGrace(ctx, grace)
+	defer end()
+	return c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
 }
 
 // awaitNotification returns errNotDelivered unless c receives payload within limit.

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"regexp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
@@ -108,5 +110,52 @@ func TestNoWatchStartsAfterAMoveToAPoolerInTransactionMode(t *testing.T) {
 		if watchStarts(t, s, 50*time.Millisecond) {
 			t.Fatal("a watch has started, although it will receive no notifications")
 		}
+	}
+}
+
+// pgx sends a cancel request and closes the connection if a statement's context is canceled.
+func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
+	t.Parallel()
+	_, schema, _ := fresh(t)
+	transaction, session := testserver.PgBouncer(t, shared(t), 2), testserver.SessionPgBouncer(t, shared(t), 8)
+	for name, c := range map[string]struct {
+		url, statement string
+		failedBefore   bool
+	}{
+		"NOTIFY of the first test": {transaction, "pg_notify", false},
+		"LISTEN of a later test":   {transaction, "quorum:test:", true},
+		"NOTIFY of a later test":   {transaction, "pg_notify", true},
+		"LISTEN after a success":   {session, schema + ":wake", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			config := pool(t, c.url).Config()
+			config.ConnConfig.Tracer = beforeQuery(func(statement context.Context, sql string) context.Context {
+				if ctx.Err() != nil && statement.Err() == nil {
+					t.Errorf("%q was sent after the cancellation", sql)
+				}
+				if strings.Contains(sql, c.statement) {
+					cancel()
+					if statement.Err() != nil {
+						t.Errorf("%q was interrupted", sql)
+					}
+				}
+				return statement
+			})
+			traced, err := pgxpool.NewWithConfig(t.Context(), config)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer traced.Close()
+			s := store(t, traced, pgstore.Schema(schema))
+			if c.failedBefore {
+				s.LoseNotification()
+			}
+			s.HandoverHint(ctx)
+			if ctx.Err() == nil {
+				t.Errorf("no statement contained %q", c.statement)
+			}
+		})
 	}
 }
