@@ -23,15 +23,6 @@ import (
 // but each channel adds an entry per role to pg_stat_statements.
 const testChannels = 16
 
-// graceFor returns how long a statement of a test may continue after its watch ends. If it is interrupted, pgx
-// closes the connection and sends a cancel request, which a pooler should not receive during a notification.
-func graceFor(proxied bool) time.Duration {
-	if proxied {
-		return 100 * time.Millisecond
-	}
-	return 0
-}
-
 // notifySQL sends a notification, and returns the value of processSQL.
 const notifySQL = `select pg_notify($1::text, $2::text)::text || ` + processSQL
 
@@ -49,8 +40,8 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	began := time.Now()
 	// The query returns a row if the process ID was announced by a proxy; see queryRow.
 	listen += fmt.Sprint("; select 1 where pg_backend_pid() <> ", c.PgConn().PID())
-	probablyProxied := s.delivery.failing()
-	result, err := execWithGrace(ctx, c, listen, graceFor(probablyProxied))
+	probablyProxied := s.delivery.failing() // until the query returns, only an earlier failure suggests a proxy
+	result, err := execWithGrace(ctx, c, listen, s.listener.grace(probablyProxied))
 	if err != nil {
 		return "", err
 	}
@@ -60,7 +51,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 
 	nonce := fmt.Sprint("? ", rand.Uint64())
-	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, grace: graceFor(proxied)}
+	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, grace: s.listener.grace(proxied)}
 	if proven || proxied {
 		err = s.send(ctx, listenLimit, notify)
 	} else {
@@ -78,7 +69,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 	if proxied && !proven {
 		// If watches started before this finished, every waiter would have to poll again for a missed turn.
-		_, err = execWithGrace(ctx, c, listenSQL(s.sql.channel), graceFor(proxied))
+		_, err = execWithGrace(ctx, c, listenSQL(s.sql.channel), s.listener.grace(proxied))
 	}
 	return process, err
 }

@@ -30,6 +30,7 @@ type listener struct {
 	process    string                         // while listening, the server's value of processSQL
 	disconnect context.CancelFunc             // while listening, forces a new connection
 	stopped    chan struct{}                  // closed when the last connection has ended
+	minLimit   time.Duration                  // the shortest timeout of any watch so far, or 0
 }
 
 // watch is one call of Watch.
@@ -53,6 +54,7 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 		err := fmt.Errorf("%w: the driver of the *sql.DB does not support LISTEN; use ListenOn", quorum.ErrUnsupported)
 		return s.member.Wrap(request.Watch, r.Key, err)
 	}
+	s.listener.limitGrace(r.Limit)
 	err := s.runWatch(ctx, hex.EncodeToString([]byte(r.Key)), notify)
 	if err == nil {
 		return nil
