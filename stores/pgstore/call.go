@@ -27,8 +27,8 @@ type query struct {
 	// checkedKeys is set in a frequent statement that must look for legacy waiters. It is the SQL expression
 	// for an array of the statement's keys.
 	checkedKeys string
-	// grace is how long the statement may continue after a cancellation, once it has a connection.
-	grace time.Duration
+	// graceful gives the statement a [gracePeriod], once it has a connection.
+	graceful bool
 }
 
 // call is callQuery for an infrequent statement.
@@ -104,7 +104,7 @@ func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) erro
 		return quorum.Undelivered(fmt.Errorf("connect: %w", err))
 	}
 	defer c.done()
-	ctx, end := withGrace(ctx, q.grace)
+	ctx, end := s.statementContext(ctx, q.graceful)
 	defer end()
 	ctx, cancel := request.Bound(ctx, limit)
 	defer cancel()

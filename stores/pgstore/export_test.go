@@ -3,7 +3,6 @@ package pgstore
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -67,6 +66,3 @@ func (s *Store) MakeSweepDue() { s.sweeper.owed.Store(minSweep) }
 
 // AwaitLegacyMarks waits until the store has marked the keys in which it has found legacy waiters.
 func (s *Store) AwaitLegacyMarks() { s.legacyMarks.pending.Wait() }
-
-// Grace returns the grace period for a statement of a delivery test.
-func (s *Store) Grace(proxied bool) time.Duration { return s.listener.grace(proxied) }

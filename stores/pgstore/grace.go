@@ -1,44 +1,44 @@
 package pgstore
 
 import (
+	"cmp"
 	"context"
+	"sync"
 	"time"
 )
 
-// This file lets the statements of a delivery test finish after a cancellation. Interrupting one makes pgx close
-// the connection and send a cancel request, which can crash PgBouncer 1.18 if a notification arrives at the same time.
+// This file lets a delivery test through a pooler finish its statement after a cancellation. Otherwise pgx closes
+// the connection and sends a cancel request, which can crash PgBouncer 1.18 if a notification arrives at the same time.
 
+// maxGrace covers most round trips, and bounds the time by which a stalled statement delays Locker.Close.
 const maxGrace = 100 * time.Millisecond
 
-// limitGrace records the timeout of a watch, or ignores 0. Locker.Close waits for its watches only that long.
-func (l *listener) limitGrace(limit time.Duration) {
-	if limit <= 0 {
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.minLimit == 0 || limit < l.minLimit {
-		l.minLimit = limit
+// gracePeriod is how long a statement may continue after a cancellation. The zero value lasts for maxGrace.
+type gracePeriod struct {
+	mu        sync.Mutex
+	shortened time.Duration // replaces maxGrace unless it is 0, and never grows
+}
+
+// fitWithin shortens the period to half of a watch's Request.Limit, which is how long Locker.Close waits for
+// the watch. The other half is for closing the connection. A limit of 0 is ignored.
+func (g *gracePeriod) fitWithin(limit time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if half := limit / 2; half > 0 {
+		g.shortened = min(half, cmp.Or(g.shortened, maxGrace))
 	}
 }
 
-// grace returns the grace period for a statement of a delivery test.
-func (l *listener) grace(proxied bool) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch {
-	case !proxied:
-		return 0
-	case l.minLimit == 0:
-		return maxGrace
-	}
-	return min(l.minLimit/2, maxGrace)
+func (g *gracePeriod) length() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return cmp.Or(g.shortened, maxGrace)
 }
 
-// withGrace returns the context for a statement that may continue for the grace period after ctx is canceled,
-// but not beyond the deadline of ctx. If ctx is already canceled, so is the result.
-func withGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
-	if grace <= 0 || ctx.Err() != nil {
+// extend returns a context that is canceled one grace period after ctx, and has the same deadline.
+// If ctx is already canceled, so is the result.
+func (g *gracePeriod) extend(ctx context.Context) (context.Context, context.CancelFunc) {
+	if ctx.Err() != nil {
 		return ctx, func() {}
 	}
 	detached, stop := context.WithoutCancel(ctx), func() {}
@@ -47,7 +47,7 @@ func withGrace(ctx context.Context, grace time.Duration) (context.Context, conte
 	}
 	statement, cancel := context.WithCancel(detached)
 	unlink := context.AfterFunc(ctx, func() { // ends with the statement
-		pause(statement, grace)
+		pause(statement, g.length())
 		cancel()
 	})
 	return statement, func() {
@@ -55,4 +55,12 @@ func withGrace(ctx context.Context, grace time.Duration) (context.Context, conte
 		cancel()
 		stop()
 	}
+}
+
+// statementContext returns the context for a statement, with a grace period if graceful is true.
+func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Context, context.CancelFunc) {
+	if !graceful {
+		return ctx, func() {}
+	}
+	return s.listener.grace.extend(ctx)
 }

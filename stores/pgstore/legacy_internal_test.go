@@ -86,8 +86,12 @@ func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
 			s.SkipRetestPause()
 			began := time.Now()
 			got := s.Watch(ctx, quorum.Request{Key: "k"}, nil)
-			if !errors.Is(got, err) {
-				t.Fatalf("Watch = %v, want %v", got, err)
+			want := err
+			if ctx.Err() != nil {
+				want = nil
+			}
+			if !errors.Is(got, want) {
+				t.Fatalf("Watch = %v, want %v", got, want)
 			}
 			return time.Since(began)
 		}

@@ -41,7 +41,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	// The query returns a row if the process ID was announced by a proxy; see queryRow.
 	listen += fmt.Sprint("; select 1 where pg_backend_pid() <> ", c.PgConn().PID())
 	probablyProxied := s.delivery.failing() // until the query returns, only an earlier failure suggests a proxy
-	result, err := execWithGrace(ctx, c, listen, s.listener.grace(probablyProxied))
+	result, err := s.execListen(ctx, c, listen, probablyProxied)
 	if err != nil {
 		return "", err
 	}
@@ -51,7 +51,7 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 
 	nonce := fmt.Sprint("? ", rand.Uint64())
-	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, grace: s.listener.grace(proxied)}
+	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, graceful: proxied}
 	if proven || proxied {
 		err = s.send(ctx, listenLimit, notify)
 	} else {
@@ -69,13 +69,13 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	}
 	if proxied && !proven {
 		// If watches started before this finished, every waiter would have to poll again for a missed turn.
-		_, err = execWithGrace(ctx, c, listenSQL(s.sql.channel), s.listener.grace(proxied))
+		_, err = s.execListen(ctx, c, listenSQL(s.sql.channel), proxied)
 	}
 	return process, err
 }
 
-func execWithGrace(ctx context.Context, c *pgx.Conn, text string, grace time.Duration) (pgconn.CommandTag, error) {
-	ctx, end := withGrace(ctx, grace)
+func (s *Store) execListen(ctx context.Context, c *pgx.Conn, text string, graceful bool) (pgconn.CommandTag, error) {
+	ctx, end := s.statementContext(ctx, graceful)
 	defer end()
 	return c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
 }

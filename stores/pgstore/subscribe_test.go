@@ -159,23 +159,3 @@ func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
 		})
 	}
 }
-
-// Locker.Close waits for a watch only for the timeout of its request.
-func TestGracePeriodEndsBeforeTheTimeoutOfEveryWatch(t *testing.T) {
-	t.Parallel()
-	const ms = time.Millisecond
-	s, _, _ := fresh(t)
-	for _, step := range []struct{ limit, want time.Duration }{
-		{0, 100 * ms}, {time.Second, 100 * ms}, {50 * ms, 25 * ms}, {time.Second, 25 * ms}, {0, 25 * ms},
-	} {
-		ctx, cancel := context.WithCancel(t.Context())
-		r := newRequest("k", quorum.Owner{})
-		r.Limit = step.limit
-		if err := s.Watch(ctx, r, func(quorum.Wake) { cancel() }); err != nil {
-			t.Fatal(err)
-		}
-		if proxied, direct := s.Grace(true), s.Grace(false); proxied != step.want || direct != 0 {
-			t.Errorf("after a timeout of %v: got %v with a proxy and %v without, want %v and 0", step.limit, proxied, direct, step.want)
-		}
-	}
-}

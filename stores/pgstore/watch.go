@@ -30,7 +30,7 @@ type listener struct {
 	process    string                         // while listening, the server's value of processSQL
 	disconnect context.CancelFunc             // while listening, forces a new connection
 	stopped    chan struct{}                  // closed when the last connection has ended
-	minLimit   time.Duration                  // the shortest timeout of any watch so far, or 0
+	grace      gracePeriod                    // of the delivery test; not guarded by mu
 }
 
 // watch is one call of Watch.
@@ -54,12 +54,12 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 		err := fmt.Errorf("%w: the driver of the *sql.DB does not support LISTEN; use ListenOn", quorum.ErrUnsupported)
 		return s.member.Wrap(request.Watch, r.Key, err)
 	}
-	s.listener.limitGrace(r.Limit)
+	s.listener.grace.fitWithin(r.Limit)
 	err := s.runWatch(ctx, hex.EncodeToString([]byte(r.Key)), notify)
-	if err == nil {
+	s.delivery.delayRepeatedFailure(ctx, err)
+	if err == nil || ctx.Err() != nil {
 		return nil
 	}
-	s.delivery.delayRepeatedFailure(ctx, err)
 	return s.member.Wrap(request.Watch, r.Key, explain(err, s.schema, true))
 }
 
