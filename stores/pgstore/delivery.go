@@ -10,20 +10,20 @@ import (
 )
 
 // This file finds out whether notifications arrive. Every LISTEN connection begins with a test
-// notification. The first test through a proxy is brief, because a wrong result only causes a few polls
-// until the next test. Only a second failure is reported to the user.
+// notification. Through a proxy, the store begins to doubt early, because a wrong doubt only causes a few polls
+// until the notification arrives. It keeps waiting on the same connection, and warns only after a second timeout.
 
 // Values of delivery.state.
 const (
 	deliveryUntested = iota
 	deliveryWorks
-	deliveryDoubtful // the last test failed
-	deliveryBroken   // the last two tests failed
+	deliveryDoubtful // the last wait for a test notification timed out
+	deliveryBroken   // the last two waits timed out
 )
 
 const (
-	firstPatience = 20 * time.Millisecond  // of the first test through a proxy
-	laterPatience = 300 * time.Millisecond // of the tests after a failure
+	firstPatience = 20 * time.Millisecond  // of the first wait through a proxy
+	laterPatience = 300 * time.Millisecond // of the wait after a timeout
 	retestPause   = 30 * time.Second       // between tests while delivery is broken
 )
 
@@ -47,29 +47,39 @@ func (d *delivery) failed() {
 		return
 	}
 	d.state.Store(deliveryBroken)
-	d.retestAt.Store(int64(uptime() + retestPause))
 }
 
-// failing reports whether the last test failed.
+// failing reports whether the last wait timed out.
 func (d *delivery) failing() bool { return d.state.Load() >= deliveryDoubtful }
 
-// delayRepeatedFailure waits if err only confirms the previous test. Waiters poll whenever a watch ends, and
-// an early poll would take the turn of a legacy waiter, whose own watch fails only after listenLimit.
-func (d *delivery) delayRepeatedFailure(ctx context.Context, err error) {
-	if errors.Is(err, errNotDelivered) && d.state.Load() == deliveryBroken {
-		pause(ctx, listenLimit-laterPatience)
+// postponeRetest records that a test has ended without its notification.
+func (d *delivery) postponeRetest() {
+	if d.state.Load() == deliveryBroken {
+		d.retestAt.Store(int64(uptime() + retestPause))
 	}
 }
 
-// patience returns how long the next test waits for a notification through a proxy.
-func (d *delivery) patience() time.Duration {
-	switch d.state.Load() {
-	case deliveryUntested:
-		return firstPatience
-	case deliveryWorks:
-		return listenLimit
+// awaitThroughProxy waits for n until ctx is done, and records each timeout on the way. Only the first timeout
+// wakes the waiters, because another early poll would take the turn of a legacy waiter.
+func (s *Store) awaitThroughProxy(ctx context.Context, n testNotification) error {
+	if s.delivery.state.Load() == deliveryUntested {
+		if err := n.await(ctx, firstPatience); !errors.Is(err, errNotDelivered) {
+			return err
+		}
+		s.delivery.failed()
+		s.listener.wakeAll()
 	}
-	return laterPatience
+	if s.delivery.state.Load() == deliveryDoubtful {
+		if err := n.await(ctx, laterPatience); !errors.Is(err, errNotDelivered) {
+			return err
+		}
+		s.delivery.failed()
+	}
+	err := n.await(ctx, listenLimit)
+	if err != nil {
+		s.delivery.postponeRetest()
+	}
+	return err
 }
 
 // awaitRetest waits until a LISTEN connection is worth opening. It returns false if ctx is canceled first.
@@ -78,9 +88,9 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 	return left <= 0 || pause(ctx, left)
 }
 
-// MissesNotifications reports whether the latest test notification of [Store.Watch] failed to arrive.
-// The waiters of a [quorum.Locker] then poll more often. Once two tests in a row
-// have failed, it also returns advice, which the Locker reports as [quorum.EventAdvice].
+// MissesNotifications reports whether the latest test notification of [Store.Watch] is overdue.
+// The waiters of a [quorum.Locker] then poll more often. After a second timeout,
+// it also returns advice, which the Locker reports as [quorum.EventAdvice].
 //
 // misses is false for up to 10 s after any pooled client has found a client of an earlier release waiting for key.
 // That client would starve among waiters that poll faster.
@@ -97,7 +107,9 @@ func (s *Store) HandoverHint(ctx context.Context) string {
 	if !s.limits.Watches {
 		return ""
 	}
-	_, _, end, err := s.connectListener(ctx, laterPatience)
+	_, _, end, err := s.connectListener(ctx, func(ctx context.Context, n testNotification) error {
+		return n.await(ctx, laterPatience)
+	})
 	if err == nil {
 		end()
 	} else if errors.Is(err, errNotDelivered) && ctx.Err() == nil {

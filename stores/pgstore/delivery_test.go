@@ -3,20 +3,56 @@
 package pgstore_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
 func recommendsListen(text string) bool { return strings.Contains(text, "listen=") }
+
+// startWatch calls onWake for each wake of a new watch, and then sends the wake to the channel. The watch must
+// not fail before end is called.
+func startWatch(t *testing.T, s *pgstore.Store, onWake func()) (_ <-chan quorum.Wake, end func()) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	wakes := make(chan quorum.Wake, 100)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer close(wakes)
+		err := s.Watch(ctx, newRequest("k", quorum.Owner{}), func(w quorum.Wake) {
+			onWake()
+			wakes <- w
+		})
+		if err != nil {
+			t.Errorf("Watch = %v, want nil", err)
+		}
+	})
+	t.Cleanup(watching.Wait)
+	return wakes, func() {
+		cancel()
+		watching.Wait()
+	}
+}
+
+func awaitAdvice(t *testing.T, s *pgstore.Store) {
+	t.Helper()
+	await(t, "the advice to use listen=", func() bool {
+		_, advice := s.MissesNotifications("")
+		return advice != nil
+	})
+}
 
 func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	t.Parallel()
@@ -41,10 +77,15 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 		t.Errorf("hint behind the pooler = %q, want it to recommend listen=", hint)
 	}
 	want("before a watch", false, false)
-	watchStarts(t, s, time.Minute)
-	want("after one lost notification", true, false)
-	watchStarts(t, s, time.Minute)
-	want("after two lost notifications", true, true)
+	connections.Store(0)
+	wakes, end := startWatch(t, s, func() { want("when the notification is overdue", true, false) })
+	wantChanged(t, wakes, "an overdue test notification")
+	awaitAdvice(t, s)
+	end()
+	want("after a lost notification", true, true)
+	if n := connections.Load(); n != 1 || len(wakes) > 0 {
+		t.Errorf("the test took %d connections and %d further wakes, want 1 and 0", n, len(wakes))
+	}
 
 	connections.Store(0)
 	watchStarts(t, s, briefMaxTTL/10)
@@ -58,5 +99,34 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	want("after a notification has arrived", false, false)
 	if hint := s.HandoverHint(t.Context()); hint != "" {
 		t.Errorf("hint on a direct connection = %q, want none", hint)
+	}
+}
+
+func TestLateTestNotificationStartsTheWatch(t *testing.T) {
+	t.Parallel()
+	_, schema, _ := fresh(t)
+	config := pool(t, testserver.SessionPgBouncer(t, shared(t), 8)).Config().ConnConfig
+	proxy := testserver.NewProxy(t, net.JoinHostPort(config.Host, fmt.Sprint(config.Port)))
+	config.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, proxy.Addr)
+	}
+	delaying := tracedPool(t, shared(t).URL(), func(ctx context.Context, sql string) context.Context {
+		if strings.HasPrefix(sql, "select pg_notify") {
+			proxy.Silence()
+		}
+		return ctx
+	})
+	s := store(t, delaying, pgstore.Schema(schema), pgstore.ListenOn(config))
+
+	wakes, end := startWatch(t, s, func() {})
+	defer end()
+	wantChanged(t, wakes, "an overdue test notification")
+	awaitAdvice(t, s)
+	proxy.Resume()
+	if w, ok := <-wakes; !ok || w.Kind != quorum.WakeStarted {
+		t.Fatal("the late notification did not start the watch")
+	}
+	if misses, advice := s.MissesNotifications("k"); misses || advice != nil {
+		t.Errorf("MissesNotifications = %v, %v, want false, nil", misses, advice)
 	}
 }

@@ -186,3 +186,16 @@ func (f beforeQuery) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx
 }
 
 func (beforeQuery) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+// tracedPool is like pool, but calls before for each statement.
+func tracedPool(t testing.TB, url string, before beforeQuery) *pgxpool.Pool {
+	t.Helper()
+	config := pool(t, url).Config()
+	config.ConnConfig.Tracer = before
+	p, err := pgxpool.NewWithConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Close)
+	return p
+}

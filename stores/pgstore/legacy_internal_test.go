@@ -1,15 +1,10 @@
 package pgstore
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"io"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorum"
 )
@@ -68,46 +63,4 @@ func TestStoreWithNotificationsLooksForNoLegacyWaiters(t *testing.T) {
 	if after := s.checksLegacyWaiters(secondAttempt); !before || after {
 		t.Errorf("the check is %v without notifications, and %v with them", before, after)
 	}
-}
-
-// failingListener is a database whose LISTEN connections fail with err.
-type failingListener struct {
-	database
-	err error
-}
-
-func (f failingListener) listener(context.Context) (*pgx.Conn, func(), error) { return nil, nil, f.err }
-
-func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &Store{limits: quorum.Limits{Watches: true}}
-		delay := func(ctx context.Context, err error) time.Duration {
-			s.db = failingListener{err: err}
-			s.SkipRetestPause()
-			began := time.Now()
-			got := s.Watch(ctx, quorum.Request{Key: "k"}, nil)
-			want := err
-			if ctx.Err() != nil {
-				want = nil
-			}
-			if !errors.Is(got, want) {
-				t.Fatalf("Watch = %v, want %v", got, want)
-			}
-			return time.Since(began)
-		}
-		if delay(t.Context(), errNotDelivered) > 0 {
-			t.Error("the first loss is reported late, although waiters need it to start polling")
-		}
-		if delay(t.Context(), errNotDelivered) < listenLimit-laterPatience {
-			t.Error("the second loss is reported too soon, which causes an early poll")
-		}
-		if delay(t.Context(), io.EOF) > 0 {
-			t.Error("a broken connection is reported late")
-		}
-		brief, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		if delay(brief, errNotDelivered) > time.Millisecond {
-			t.Error("a canceled watch keeps waiting")
-		}
-	})
 }

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
@@ -176,13 +174,7 @@ func loseFirstMark() beforeQuery {
 
 func TestNextPollRepeatsALostMark(t *testing.T) {
 	direct, schema, p := fresh(t)
-	config := p.Config()
-	config.ConnConfig.Tracer = loseFirstMark()
-	lossy, err := pgxpool.NewWithConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer lossy.Close()
+	lossy := tracedPool(t, shared(t).URL(), loseFirstMark())
 	s := store(t, lossy, pgstore.Schema(schema))
 	s.LoseNotification()
 	mustAcquire(t, direct, newRequest("k", owner()))

@@ -29,8 +29,8 @@ const notifySQL = `select pg_notify($1::text, $2::text)::text || ` + processSQL
 func listenSQL(channel string) string { return `listen "` + channel + `"` }
 
 // subscribe makes c listen on the store's channel. It fails unless c receives a notification that is sent through
-// the store's pool. If c leads to a proxy, it waits only for patience plus a round trip.
-func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Duration) (process string, err error) {
+// the store's pool. If c leads to a proxy, await decides how long to wait.
+func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, await proxyWait) (process string, err error) {
 	proven := s.delivery.state.Load() == deliveryWorks
 	channel, listen := s.sql.channel, listenSQL(s.sql.channel)
 	if !proven {
@@ -45,13 +45,10 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	if err != nil {
 		return "", err
 	}
-	proxied, limit := result.RowsAffected() > 0, listenLimit
-	if proxied {
-		limit = patience + time.Since(began)
-	}
+	proxied := result.RowsAffected() > 0
 
-	nonce := fmt.Sprint("? ", rand.Uint64())
-	notify := query{text: notifySQL, args: []any{channel, nonce}, into: []any{&process}, graceful: proxied}
+	test := testNotification{conn: c, payload: fmt.Sprint("? ", rand.Uint64()), roundTrip: time.Since(began)}
+	notify := query{text: notifySQL, args: []any{channel, test.payload}, into: []any{&process}, graceful: proxied}
 	if proven || proxied {
 		err = s.send(ctx, listenLimit, notify)
 	} else {
@@ -64,10 +61,13 @@ func (s *Store) subscribe(ctx context.Context, c *pgx.Conn, patience time.Durati
 	if err != nil {
 		return "", err
 	}
-	if err := awaitNotification(ctx, c, nonce, limit); err != nil {
+	if !proxied {
+		return process, test.await(ctx, listenLimit)
+	}
+	if err := await(ctx, test); err != nil {
 		return "", err
 	}
-	if proxied && !proven {
+	if !proven {
 		// If watches started before this finished, every waiter would have to poll again for a missed turn.
 		_, err = s.execListen(ctx, c, listenSQL(s.sql.channel), proxied)
 	}
@@ -80,15 +80,27 @@ func (s *Store) execListen(ctx context.Context, c *pgx.Conn, text string, gracef
 	return c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
 }
 
-// awaitNotification returns errNotDelivered unless c receives payload within limit.
-func awaitNotification(ctx context.Context, c *pgx.Conn, payload string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// testNotification is a notification that has been sent, and that conn should receive.
+type testNotification struct {
+	conn      *pgx.Conn
+	payload   string
+	roundTrip time.Duration
+}
+
+// proxyWait waits for a test notification that a proxy may never deliver.
+type proxyWait func(context.Context, testNotification) error
+
+// await returns errNotDelivered unless the notification arrives within patience plus a round trip.
+// It may then be called again.
+func (t testNotification) await(ctx context.Context, patience time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, patience+t.roundTrip)
 	defer cancel()
+	defer interruptReads(ctx, t.conn)()
 	for {
-		switch n, err := c.WaitForNotification(ctx); {
+		switch n, err := t.conn.WaitForNotification(context.Background()); {
 		case err != nil && ctx.Err() == context.DeadlineExceeded:
 			return errNotDelivered
-		case err != nil || n.Payload == payload:
+		case err != nil || n.Payload == t.payload:
 			return err
 		}
 	}

@@ -13,10 +13,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
@@ -25,7 +23,11 @@ import (
 func watchStarts(t *testing.T, s *pgstore.Store, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	_ = s.Watch(ctx, newRequest("k", quorum.Owner{}), func(quorum.Wake) { cancel() })
+	_ = s.Watch(ctx, newRequest("k", quorum.Owner{}), func(w quorum.Wake) {
+		if w.Kind == quorum.WakeStarted {
+			cancel()
+		}
+	})
 	return errors.Is(ctx.Err(), context.Canceled)
 }
 
@@ -36,10 +38,9 @@ func TestPoolerIsNotLeftListeningForTurns(t *testing.T) {
 	_, schema, _ := fresh(t)
 	pooled := pool(t, testserver.PgBouncer(t, shared(t), 1))
 	for range 3 {
-		err := store(t, pooled, pgstore.Schema(schema)).Watch(t.Context(), newRequest("k", quorum.Owner{}), func(quorum.Wake) {})
-		if !errors.Is(err, request.ErrNotNotified) {
-			t.Fatalf("Watch = %v, want a lost notification", err)
-		}
+		wakes, end := startWatch(t, store(t, pooled, pgstore.Schema(schema)), func() {})
+		wantChanged(t, wakes, "an overdue test notification")
+		end()
 	}
 	channels := one[[]string](t, pooled, "select array(select pg_listening_channels())")
 	if len(channels) > 1 || slices.Contains(channels, schema+":wake") {
@@ -52,7 +53,7 @@ func TestWatchInSessionModeMissesNoTurnAfterItStarts(t *testing.T) {
 	const announceTurn = "select pg_notify($1, 'turn ' || encode('k', 'hex') || ' owner 1')"
 	_, schema, direct := fresh(t)
 	s := store(t, pool(t, testserver.SessionPgBouncer(t, shared(t), 8)), pgstore.Schema(schema))
-	s.LoseNotification() // the first test would be too brief for a busy machine
+	s.LoseNotification() // on a busy machine, the first test could report a change
 	for _, name := range []string{"after a failed test", "after a successful test"} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -130,8 +131,7 @@ func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			config := pool(t, c.url).Config()
-			config.ConnConfig.Tracer = beforeQuery(func(statement context.Context, sql string) context.Context {
+			traced := tracedPool(t, c.url, func(statement context.Context, sql string) context.Context {
 				if ctx.Err() != nil && statement.Err() == nil {
 					t.Errorf("%q was sent after the cancellation", sql)
 				}
@@ -143,11 +143,6 @@ func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
 				}
 				return statement
 			})
-			traced, err := pgxpool.NewWithConfig(t.Context(), config)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer traced.Close()
 			s := store(t, traced, pgstore.Schema(schema))
 			if c.failedBefore {
 				s.LoseNotification()

@@ -44,8 +44,9 @@ type watch struct {
 // every manual deletion of a row. It does not report expiry. After reconnecting it reports a
 // change, because one may have been missed.
 //
-// Watch fails if a test notification does not arrive. If the previous test also failed, Watch returns the
-// error after about 5 s, and the store does not test again for 30 s.
+// Watch fails if a test notification does not arrive within 5 s. Through a proxy, it may report a change before
+// it has started, when [Store.MissesNotifications] becomes true. While that method returns advice, the store
+// pauses for 30 s between tests.
 func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.Wake)) error {
 	if err := s.member.Invalid(request.Watch, &r, &s.limits); err != nil {
 		return err
@@ -56,7 +57,6 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 	}
 	s.listener.grace.fitWithin(r.Limit)
 	err := s.runWatch(ctx, hex.EncodeToString([]byte(r.Key)), notify)
-	s.delivery.delayRepeatedFailure(ctx, err)
 	if err == nil || ctx.Err() != nil {
 		return nil
 	}
@@ -170,6 +170,17 @@ func (l *listener) start(process string, disconnect context.CancelFunc) {
 	}
 }
 
+// wakeAll reports a change to every watch.
+func (l *listener) wakeAll() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, watches := range l.watches {
+		for w := range watches {
+			w.notify(quorum.Wake{Kind: quorum.WakeChanged})
+		}
+	}
+}
+
 // follow replaces the connection, unless it leads to the given server process.
 func (l *listener) follow(process string) {
 	l.mu.Lock()
@@ -266,6 +277,7 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 		if failures > maxReconnects || !worked {
 			if errors.Is(err, errNotDelivered) {
 				s.delivery.failed()
+				s.delivery.postponeRetest()
 			}
 			s.listener.fail(err)
 			return
@@ -287,7 +299,7 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 // receive connects and delivers notifications until the connection breaks. worked reports whether
 // the connection was established.
 func (s *Store) receive(ctx context.Context) (worked bool, err error) {
-	c, process, end, err := s.connectListener(ctx, s.delivery.patience())
+	c, process, end, err := s.connectListener(ctx, s.awaitThroughProxy)
 	if err != nil {
 		return false, err
 	}
@@ -324,9 +336,7 @@ func (s *Store) receiveOrPing(ctx context.Context, c *pgx.Conn) error {
 // whether there were any. Every waiting client receives every notification, so it watches ctx once
 // instead of letting pgx do so for each of them.
 func (s *Store) receiveUntil(ctx context.Context, c *pgx.Conn) (received bool, err error) {
-	watcher := ctxwatch.NewContextWatcher(&pgconn.DeadlineContextWatcherHandler{Conn: c.PgConn().Conn()})
-	watcher.Watch(ctx)
-	defer watcher.Unwatch()
+	defer interruptReads(ctx, c)()
 	for ; ; received = true {
 		n, err := c.WaitForNotification(context.Background())
 		if n == nil {
@@ -336,8 +346,16 @@ func (s *Store) receiveUntil(ctx context.Context, c *pgx.Conn) (received bool, e
 	}
 }
 
+// interruptReads makes reads from c time out once ctx is done, until stop is called. The connection stays
+// usable, and sends no cancel request even if the application has configured pgx to do so.
+func interruptReads(ctx context.Context, c *pgx.Conn) (stop func()) {
+	watcher := ctxwatch.NewContextWatcher(&pgconn.DeadlineContextWatcherHandler{Conn: c.PgConn().Conn()})
+	watcher.Watch(ctx)
+	return watcher.Unwatch
+}
+
 // connectListener returns a listening connection and its server's value of processSQL.
-func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c *pgx.Conn, process string, end func(), err error) {
+func (s *Store) connectListener(ctx context.Context, await proxyWait) (c *pgx.Conn, process string, end func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, listenLimit)
 	defer cancel()
 	if s.direct != nil {
@@ -348,7 +366,7 @@ func (s *Store) connectListener(ctx context.Context, patience time.Duration) (c 
 	if err != nil {
 		return nil, "", nil, err
 	}
-	if process, err = s.subscribe(ctx, c, patience); err != nil {
+	if process, err = s.subscribe(ctx, c, await); err != nil {
 		end()
 		return nil, "", nil, err
 	}

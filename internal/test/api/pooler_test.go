@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// pooledStore is like pgstore behind a pooler in transaction mode. Its first watch fails when the test
+// pooledStore is like pgstore behind a pooler in transaction mode. Its first watch reports a change when the test
 // notification is overdue, and no watch ever starts.
 type pooledStore struct {
 	*memstore.Store
@@ -42,14 +42,14 @@ func (s *pooledStore) MissesNotifications(key string) (bool, error) {
 	return false, nil
 }
 
-func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, _ func(quorum.Wake)) error {
-	if s.detected.Load() {
-		<-ctx.Done()
-		return nil
+func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, tell func(quorum.Wake)) error {
+	if !s.detected.Load() {
+		time.Sleep(30 * time.Millisecond)
+		s.detected.Store(true)
+		tell(quorum.Wake{Kind: quorum.WakeChanged})
 	}
-	time.Sleep(30 * time.Millisecond)
-	s.detected.Store(true)
-	return context.DeadlineExceeded
+	<-ctx.Done()
+	return nil
 }
 
 // poolerServer has clients that connect directly or through a pooler.

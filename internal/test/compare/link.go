@@ -127,8 +127,8 @@ func (l *link) Watch(ctx context.Context, r quorum.Request, notify func(quorum.W
 	return nil
 }
 
-// detectPooler fails a watch as pgstore does, once it has connected and its test notification is overdue.
-// The store's later tests are rare, and are left out.
+// detectPooler fails a watch when the test notification of pgstore would be overdue. A Locker treats the
+// change that pgstore then reports in the same way. The store's later tests are rare, and are left out.
 func (l *link) detectPooler(ctx context.Context) error {
 	const roundTrips, patience = 5, 20 * ms
 	if !sleep(ctx, roundTrips*l.process.roundTrip+patience) {
