@@ -35,10 +35,10 @@ func (g *gracePeriod) length() time.Duration {
 	return cmp.Or(g.shortened, maxGrace)
 }
 
-// extend returns a context that is canceled one grace period after ctx, and has the same deadline.
-// If ctx is already canceled, so is the result.
-func (g *gracePeriod) extend(ctx context.Context) (context.Context, context.CancelFunc) {
-	if ctx.Err() != nil {
+// statementContext returns a context that is canceled one grace period after ctx, and has the same deadline.
+// It returns ctx itself if graceful is false or ctx is already canceled.
+func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Context, context.CancelFunc) {
+	if !graceful || ctx.Err() != nil {
 		return ctx, func() {}
 	}
 	detached, stop := context.WithoutCancel(ctx), func() {}
@@ -47,7 +47,7 @@ func (g *gracePeriod) extend(ctx context.Context) (context.Context, context.Canc
 	}
 	statement, cancel := context.WithCancel(detached)
 	unlink := context.AfterFunc(ctx, func() { // ends with the statement
-		pause(statement, g.length())
+		pause(statement, s.listener.grace.length())
 		cancel()
 	})
 	return statement, func() {
@@ -55,12 +55,4 @@ func (g *gracePeriod) extend(ctx context.Context) (context.Context, context.Canc
 		cancel()
 		stop()
 	}
-}
-
-// statementContext returns the context for a statement, with a grace period if graceful is true.
-func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Context, context.CancelFunc) {
-	if !graceful {
-		return ctx, func() {}
-	}
-	return s.listener.grace.extend(ctx)
 }

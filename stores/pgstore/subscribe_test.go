@@ -115,9 +115,10 @@ func TestNoWatchStartsAfterAMoveToAPoolerInTransactionMode(t *testing.T) {
 }
 
 // pgx sends a cancel request and closes the connection if a statement's context is canceled.
-func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
+func TestCancellationInterruptsTestStatementsOnlyOnADirectConnection(t *testing.T) {
 	t.Parallel()
 	_, schema, _ := fresh(t)
+	direct := shared(t).URL()
 	transaction, session := testserver.PgBouncer(t, shared(t), 2), testserver.SessionPgBouncer(t, shared(t), 8)
 	for name, c := range map[string]struct {
 		url, statement string
@@ -127,6 +128,8 @@ func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
 		"LISTEN of a later test":   {transaction, "quorum:test:", true},
 		"NOTIFY of a later test":   {transaction, "pg_notify", true},
 		"LISTEN after a success":   {session, schema + ":wake", false},
+		"direct LISTEN":            {direct, "quorum:test:", false},
+		"direct NOTIFY":            {direct, "pg_notify", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -137,8 +140,8 @@ func TestCancellationInterruptsNoStatementOfATestThroughAPooler(t *testing.T) {
 				}
 				if strings.Contains(sql, c.statement) {
 					cancel()
-					if statement.Err() != nil {
-						t.Errorf("%q was interrupted", sql)
+					if interrupted, want := statement.Err() != nil, c.url == direct; interrupted != want {
+						t.Errorf("%q: interrupted = %v, want %v", sql, interrupted, want)
 					}
 				}
 				return statement
