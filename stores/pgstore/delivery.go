@@ -10,20 +10,21 @@ import (
 )
 
 // This file finds out whether notifications arrive. Every LISTEN connection begins with a test
-// notification. Through a proxy, the store begins to doubt early, because a wrong doubt only causes a few polls
-// until the notification arrives. It keeps waiting on the same connection, and warns only after a second timeout.
+// notification. Through a proxy, a test fails as soon as its notification is overdue, so that waiters begin to poll.
+// The connection keeps waiting, and a late arrival reverses the result. Only the failure of a second test is
+// reported to the user, and delays further tests.
 
 // Values of delivery.state.
 const (
 	deliveryUntested = iota
 	deliveryWorks
-	deliveryDoubtful // the last wait for a test notification timed out
-	deliveryBroken   // the last two waits timed out
+	deliveryDoubtful // the last test failed
+	deliveryBroken   // the last two tests failed
 )
 
 const (
-	firstPatience = 20 * time.Millisecond  // of the first wait through a proxy
-	laterPatience = 300 * time.Millisecond // of the wait after a timeout
+	firstPatience = 20 * time.Millisecond  // of the first test through a proxy
+	laterPatience = 300 * time.Millisecond // of the tests after a failure
 	retestPause   = 30 * time.Second       // between tests while delivery is broken
 )
 
@@ -32,48 +33,53 @@ var errNotDelivered = request.ErrNotNotified
 
 // delivery holds the results of the tests. Only the listener changes it.
 type delivery struct {
-	state    atomic.Int32
-	retestAt atomic.Int64 // the uptime before which no test begins
+	state        atomic.Int32
+	retestAt     atomic.Int64 // the uptime before which no test begins
+	failedBefore atomic.Bool  // the test before the current one failed
 }
+
+func (d *delivery) beginTest() { d.failedBefore.Store(d.failing()) }
 
 func (d *delivery) succeeded() {
 	d.state.Store(deliveryWorks)
 	d.retestAt.Store(0)
 }
 
+// failed records the failure of the current test. Repeated calls count once.
 func (d *delivery) failed() {
-	if !d.failing() {
+	if !d.failedBefore.Load() {
 		d.state.Store(deliveryDoubtful)
 		return
 	}
 	d.state.Store(deliveryBroken)
 }
 
-// failing reports whether the last wait timed out.
+// failing reports whether the last test failed.
 func (d *delivery) failing() bool { return d.state.Load() >= deliveryDoubtful }
 
-// postponeRetest records that a test has ended without its notification.
+// postponeRetest delays the next test if delivery is broken.
 func (d *delivery) postponeRetest() {
 	if d.state.Load() == deliveryBroken {
 		d.retestAt.Store(int64(uptime() + retestPause))
 	}
 }
 
-// awaitThroughProxy waits for n until ctx is done, and records each timeout on the way. Only the first timeout
+// awaitThroughProxy waits for n, and fails the test early unless the previous one passed. Only the first failure
 // wakes the waiters, because another early poll would take the turn of a legacy waiter.
 func (s *Store) awaitThroughProxy(ctx context.Context, n testNotification) error {
-	if s.delivery.state.Load() == deliveryUntested {
-		if err := n.await(ctx, firstPatience); !errors.Is(err, errNotDelivered) {
-			return err
-		}
-		s.delivery.failed()
-		s.listener.wakeAll()
+	state, patience := s.delivery.state.Load(), laterPatience
+	switch state {
+	case deliveryWorks:
+		return n.await(ctx, listenLimit)
+	case deliveryUntested:
+		patience = firstPatience
 	}
-	if s.delivery.state.Load() == deliveryDoubtful {
-		if err := n.await(ctx, laterPatience); !errors.Is(err, errNotDelivered) {
-			return err
-		}
-		s.delivery.failed()
+	if err := n.await(ctx, patience); !errors.Is(err, errNotDelivered) {
+		return err
+	}
+	s.delivery.failed()
+	if state == deliveryUntested {
+		s.listener.wakeAll()
 	}
 	err := n.await(ctx, listenLimit)
 	if err != nil {
@@ -89,7 +95,7 @@ func (d *delivery) awaitRetest(ctx context.Context) bool {
 }
 
 // MissesNotifications reports whether the latest test notification of [Store.Watch] is overdue.
-// The waiters of a [quorum.Locker] then poll more often. After a second timeout,
+// The waiters of a [quorum.Locker] then poll more often. If two in a row are overdue,
 // it also returns advice, which the Locker reports as [quorum.EventAdvice].
 //
 // misses is false for up to 10 s after any pooled client has found a client of an earlier release waiting for key.

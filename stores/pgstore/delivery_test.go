@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,18 +24,14 @@ import (
 
 func recommendsListen(text string) bool { return strings.Contains(text, "listen=") }
 
-// startWatch calls onWake for each wake of a new watch, and then sends the wake to the channel. The watch must
-// not fail before end is called.
-func startWatch(t *testing.T, s *pgstore.Store, onWake func()) (_ <-chan quorum.Wake, end func()) {
+// startWatch returns the wakes of a new watch, which must not fail before end is called.
+func startWatch(t *testing.T, s *pgstore.Store) (_ <-chan quorum.Wake, end func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	wakes := make(chan quorum.Wake, 100)
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		defer close(wakes)
-		err := s.Watch(ctx, newRequest("k", quorum.Owner{}), func(w quorum.Wake) {
-			onWake()
-			wakes <- w
-		})
+		err := s.Watch(ctx, newRequest("k", quorum.Owner{}), func(w quorum.Wake) { wakes <- w })
 		if err != nil {
 			t.Errorf("Watch = %v, want nil", err)
 		}
@@ -44,14 +41,6 @@ func startWatch(t *testing.T, s *pgstore.Store, onWake func()) (_ <-chan quorum.
 		cancel()
 		watching.Wait()
 	}
-}
-
-func awaitAdvice(t *testing.T, s *pgstore.Store) {
-	t.Helper()
-	await(t, "the advice to use listen=", func() bool {
-		_, advice := s.MissesNotifications("")
-		return advice != nil
-	})
 }
 
 func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
@@ -78,13 +67,28 @@ func TestStoreDetectsAPoolerAndRecovers(t *testing.T) {
 	}
 	want("before a watch", false, false)
 	connections.Store(0)
-	wakes, end := startWatch(t, s, func() { want("when the notification is overdue", true, false) })
-	wantChanged(t, wakes, "an overdue test notification")
-	awaitAdvice(t, s)
+	var kinds []quorum.WakeKind
+	err := s.Watch(t.Context(), newRequest("k", quorum.Owner{}), func(w quorum.Wake) {
+		kinds = append(kinds, w.Kind)
+		want("when the notification is overdue", true, false)
+	})
+	if !errors.Is(err, request.ErrNotNotified) || !slices.Equal(kinds, []quorum.WakeKind{quorum.WakeChanged}) {
+		t.Errorf("Watch = %v after %v, want a lost notification after one change", err, kinds)
+	}
+	want("after one lost notification", true, false)
+
+	wakes, end := startWatch(t, s)
+	await(t, "the advice to use listen=", func() bool {
+		_, advice := s.MissesNotifications("")
+		return advice != nil
+	})
 	end()
-	want("after a lost notification", true, true)
-	if n := connections.Load(); n != 1 || len(wakes) > 0 {
-		t.Errorf("the test took %d connections and %d further wakes, want 1 and 0", n, len(wakes))
+	want("after two lost notifications", true, true)
+	if len(wakes) > 0 {
+		t.Error("the second test caused an early poll")
+	}
+	if n := connections.Load(); n != 2 {
+		t.Errorf("two watches opened %d connections, want 2", n)
 	}
 
 	connections.Store(0)
@@ -118,10 +122,9 @@ func TestLateTestNotificationStartsTheWatch(t *testing.T) {
 	})
 	s := store(t, delaying, pgstore.Schema(schema), pgstore.ListenOn(config))
 
-	wakes, end := startWatch(t, s, func() {})
+	wakes, end := startWatch(t, s)
 	defer end()
 	wantChanged(t, wakes, "an overdue test notification")
-	awaitAdvice(t, s)
 	proxy.Resume()
 	if w, ok := <-wakes; !ok || w.Kind != quorum.WakeStarted {
 		t.Fatal("the late notification did not start the watch")

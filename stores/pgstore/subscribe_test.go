@@ -38,7 +38,7 @@ func TestPoolerIsNotLeftListeningForTurns(t *testing.T) {
 	_, schema, _ := fresh(t)
 	pooled := pool(t, testserver.PgBouncer(t, shared(t), 1))
 	for range 3 {
-		wakes, end := startWatch(t, store(t, pooled, pgstore.Schema(schema)), func() {})
+		wakes, end := startWatch(t, store(t, pooled, pgstore.Schema(schema)))
 		wantChanged(t, wakes, "an overdue test notification")
 		end()
 	}

@@ -299,6 +299,7 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 // receive connects and delivers notifications until the connection breaks. worked reports whether
 // the connection was established.
 func (s *Store) receive(ctx context.Context) (worked bool, err error) {
+	s.delivery.beginTest()
 	c, process, end, err := s.connectListener(ctx, s.awaitThroughProxy)
 	if err != nil {
 		return false, err

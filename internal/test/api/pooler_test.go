@@ -23,6 +23,7 @@ import (
 // notification is overdue, and no watch ever starts.
 type pooledStore struct {
 	*memstore.Store
+	mu       sync.Mutex // held during tell, which therefore must not call the store
 	detected atomic.Bool
 }
 
@@ -36,6 +37,8 @@ var errPooled = errors.New("notifications do not arrive")
 
 // MissesNotifications is true only for the keys that the tests lock, so that they notice a wrong key.
 func (s *pooledStore) MissesNotifications(key string) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.detected.Load() {
 		return strings.HasPrefix(key, "k") || key == "outer", errPooled
 	}
@@ -46,7 +49,9 @@ func (s *pooledStore) Watch(ctx context.Context, _ quorum.Request, tell func(quo
 	if !s.detected.Load() {
 		time.Sleep(30 * time.Millisecond)
 		s.detected.Store(true)
+		s.mu.Lock()
 		tell(quorum.Wake{Kind: quorum.WakeChanged})
+		s.mu.Unlock()
 	}
 	<-ctx.Done()
 	return nil
