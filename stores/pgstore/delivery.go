@@ -11,8 +11,8 @@ import (
 
 // This file finds out whether notifications arrive. Every LISTEN connection begins with a test
 // notification. Through a proxy, a test fails as soon as its notification is overdue, so that waiters begin to poll.
-// The connection keeps waiting, and a late arrival reverses the result. Only the failure of a second test is
-// reported to the user, and delays further tests.
+// The connection keeps waiting, and a late arrival reverses the result. After two consecutive failures, the store
+// warns and pauses between tests.
 
 // Values of delivery.state.
 const (
@@ -64,8 +64,8 @@ func (d *delivery) postponeRetest() {
 	}
 }
 
-// awaitThroughProxy waits for n, and fails the test early unless the previous one passed. Only the first failure
-// wakes the waiters, because another early poll would take the turn of a legacy waiter.
+// awaitThroughProxy waits for n, and fails the test when n is overdue, unless the previous test passed.
+// Only the first failure wakes the waiters, because another early poll would take the turn of a legacy waiter.
 func (s *Store) awaitThroughProxy(ctx context.Context, n testNotification) error {
 	state, patience := s.delivery.state.Load(), laterPatience
 	switch state {
