@@ -14,6 +14,7 @@ var secondAttempt = &operation{quorum.VerbAcquire, quorum.Request{Key: "k", Owne
 func TestFastPollingResumesWhileRequestsKeepArriving(t *testing.T) {
 	s := new(Store)
 	s.delivery.failed()
+	s.delivery.beginTest()
 	s.delivery.failed()
 	synctest.Test(t, func(t *testing.T) {
 		pollFor := func(d time.Duration, legacyWaiter bool) (fastPolls int) {
