@@ -33,21 +33,18 @@ var errNotDelivered = request.ErrNotNotified
 
 // delivery holds the results of the tests. Only the listener changes it.
 type delivery struct {
-	state        atomic.Int32
-	retestAt     atomic.Int64 // the uptime before which no test begins
-	failedBefore atomic.Bool  // the test before the current one failed
+	state    atomic.Int32
+	retestAt atomic.Int64 // the uptime before which no test begins
 }
-
-func (d *delivery) beginTest() { d.failedBefore.Store(d.failing()) }
 
 func (d *delivery) succeeded() {
 	d.state.Store(deliveryWorks)
 	d.retestAt.Store(0)
 }
 
-// failed records the failure of the current test. Repeated calls count once.
-func (d *delivery) failed() {
-	if !d.failedBefore.Load() {
+// failed records the failure of a test that began in the given state, so repeated calls count once.
+func (d *delivery) failed(before int32) {
+	if before < deliveryDoubtful {
 		d.state.Store(deliveryDoubtful)
 		return
 	}
@@ -77,7 +74,7 @@ func (s *Store) awaitThroughProxy(ctx context.Context, n testNotification) error
 	if err := n.await(ctx, patience); !errors.Is(err, errNotDelivered) {
 		return err
 	}
-	s.delivery.failed()
+	s.delivery.failed(state)
 	if state == deliveryUntested {
 		s.listener.wakeAll()
 	}

@@ -59,7 +59,7 @@ func (s *Store) NoteRepeat(r quorum.Request) {
 }
 
 // LoseNotification makes the store behave as it does behind a pooler.
-func (s *Store) LoseNotification() { s.delivery.failed() }
+func (s *Store) LoseNotification() { s.delivery.failed(deliveryUntested) }
 
 // MakeSweepDue attaches a sweep to the next request.
 func (s *Store) MakeSweepDue() { s.sweeper.owed.Store(minSweep) }

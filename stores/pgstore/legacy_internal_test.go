@@ -13,9 +13,7 @@ var secondAttempt = &operation{quorum.VerbAcquire, quorum.Request{Key: "k", Owne
 
 func TestFastPollingResumesWhileRequestsKeepArriving(t *testing.T) {
 	s := new(Store)
-	s.delivery.failed()
-	s.delivery.beginTest()
-	s.delivery.failed()
+	s.delivery.failed(deliveryDoubtful)
 	synctest.Test(t, func(t *testing.T) {
 		pollFor := func(d time.Duration, legacyWaiter bool) (fastPolls int) {
 			for range d / time.Second {
@@ -58,7 +56,7 @@ func TestKeysWithLegacyWaitersDoNotAccumulate(t *testing.T) {
 
 func TestStoreWithNotificationsLooksForNoLegacyWaiters(t *testing.T) {
 	s := new(Store)
-	s.delivery.failed()
+	s.delivery.failed(deliveryUntested)
 	before := s.checksLegacyWaiters(secondAttempt)
 	s.delivery.succeeded()
 	if after := s.checksLegacyWaiters(secondAttempt); !before || after {

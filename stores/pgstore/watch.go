@@ -263,6 +263,7 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 	defer close(stopped)
 	pause, worked := firstReconnect, false
 	for failures := 0; ; {
+		before := s.delivery.state.Load()
 		received, err := s.receive(ctx)
 		if ctx.Err() != nil {
 			return
@@ -276,7 +277,7 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 		failures++
 		if failures > maxReconnects || !worked {
 			if errors.Is(err, errNotDelivered) {
-				s.delivery.failed()
+				s.delivery.failed(before)
 				s.delivery.postponeRetest()
 			}
 			s.listener.fail(err)
@@ -299,7 +300,6 @@ func (s *Store) listen(ctx context.Context, stopped chan struct{}) {
 // receive connects and delivers notifications until the connection breaks. worked reports whether
 // the connection was established.
 func (s *Store) receive(ctx context.Context) (worked bool, err error) {
-	s.delivery.beginTest()
 	c, process, end, err := s.connectListener(ctx, s.awaitThroughProxy)
 	if err != nil {
 		return false, err
