@@ -101,5 +101,10 @@ func TestCanceledWatchStopsWaitingForAnOverdueNotification(t *testing.T) {
 				t.Errorf("advice after watch %d = %v, want %v", i, advice, wantAdvice)
 			}
 		}
+		began := time.Now()
+		s.delivery.awaitRetest(t.Context())
+		if took := time.Since(began); took != retestPause {
+			t.Errorf("the next test is due after %v, want %v", took, retestPause)
+		}
 	})
 }
