@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +24,7 @@ func (fakePooler) conn(context.Context) (conn, error) { return acceptingConn{}, 
 func (fakePooler) stats() (idle, busy int)            { return 0, 0 }
 
 func (fakePooler) listener(ctx context.Context) (*pgx.Conn, func(), error) {
-	config, err := pgx.ParseConfig("host=127.0.0.1 sslmode=disable target_session_attrs=any")
+	config, err := pgx.ParseConfig("host=127.0.0.1 sslmode=disable")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,12 +63,25 @@ type acceptingConn struct{ conn }
 func (acceptingConn) row(context.Context, query) error { return nil }
 func (acceptingConn) done()                            {}
 
-// A wake and the end of a watch both make waiters poll. They need one early poll to speed up, but a second one
-// would take the turn of a legacy waiter.
-func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
+// behindFakePooler runs test in virtual time, without the environment variables that pgx reads.
+func behindFakePooler(t *testing.T, test func(*testing.T, *Store)) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "PG") {
+			t.Setenv(name, "") // restores the value after the test
+			os.Unsetenv(name)
+		}
+	}
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{db: fakePooler{}, limits: quorum.Limits{Watches: true}}
 		s.SkipRetestPause()
+		test(t, s)
+	})
+}
+
+// A wake and the end of a watch both make waiters poll. They need one early poll to speed up, but a second one
+// would take the turn of a legacy waiter.
+func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
+	behindFakePooler(t, func(t *testing.T, s *Store) {
 		for i, want := range [][]time.Duration{
 			{firstPatience, listenLimit},
 			{listenLimit},
@@ -84,27 +99,43 @@ func TestOnlyARepeatedLossOfNotificationsIsReportedLate(t *testing.T) {
 	})
 }
 
-func TestCanceledWatchStopsWaitingForAnOverdueNotification(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &Store{db: fakePooler{}, limits: quorum.Limits{Watches: true}}
-		s.SkipRetestPause()
-		const limit = 2 * laterPatience
-		for i, wantAdvice := range []error{nil, errNotDelivered} {
+func TestCanceledWatchReturnsAtOnceAndCountsOnlyAnOverdueNotification(t *testing.T) {
+	const early, late = laterPatience / 2, 2 * laterPatience
+	for _, tc := range []struct {
+		name          string
+		before, after int32
+		limit, pause  time.Duration
+	}{
+		{"first test, overdue", deliveryUntested, deliveryDoubtful, late, 0},
+		{"second test, pending", deliveryDoubtful, deliveryDoubtful, early, 0},
+		{"second test, overdue", deliveryDoubtful, deliveryBroken, late, retestPause},
+		{"later test, pending", deliveryBroken, deliveryBroken, time.Millisecond, 0},
+		{"later test, overdue", deliveryBroken, deliveryBroken, late, retestPause},
+	} {
+		behindFakePooler(t, func(t *testing.T, s *Store) {
+			s.delivery.state.Store(tc.before)
 			began := time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			ctx, cancel := context.WithTimeout(t.Context(), tc.limit)
+			defer cancel()
 			err := s.Watch(ctx, quorum.Request{Key: "k"}, func(quorum.Wake) {})
-			cancel()
-			if took := time.Since(began); err != nil || took != limit {
-				t.Errorf("watch %d = %v after %v, want nil after %v", i, err, took, limit)
+			if took := time.Since(began); err != nil || took != tc.limit {
+				t.Fatalf("%s: Watch = %v after %v, want nil after %v", tc.name, err, took, tc.limit)
 			}
-			if _, advice := s.MissesNotifications(""); !errors.Is(advice, wantAdvice) {
-				t.Errorf("advice after watch %d = %v, want %v", i, advice, wantAdvice)
+			s.delivery.awaitRetest(t.Context())
+			state, pause := s.delivery.state.Load(), time.Since(began)-tc.limit
+			if state != tc.after || pause != tc.pause {
+				t.Errorf("%s: state %d and a pause of %v, want %d and %v", tc.name, state, pause, tc.after, tc.pause)
 			}
-		}
-		began := time.Now()
-		s.delivery.awaitRetest(t.Context())
-		if took := time.Since(began); took != retestPause {
-			t.Errorf("the next test is due after %v, want %v", took, retestPause)
+		})
+	}
+}
+
+func TestOneLostNotificationAfterASuccessCausesNoAdvice(t *testing.T) {
+	behindFakePooler(t, func(t *testing.T, s *Store) {
+		s.delivery.state.Store(deliveryWorks)
+		err := s.Watch(t.Context(), quorum.Request{Key: "k"}, func(quorum.Wake) {})
+		if _, advice := s.MissesNotifications(""); !errors.Is(err, errNotDelivered) || advice != nil {
+			t.Errorf("Watch = %v with the advice %v, want a lost notification without advice", err, advice)
 		}
 	})
 }
