@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20270101133432-0fc200b91d5d
+	github.com/quorumlock/quorum v0.0.0-20270101163517-d1f90bb97b7b
 	go.yaml.in/yaml/v3 v3.0.3
 )

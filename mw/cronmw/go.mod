@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270101133432-0fc200b91d5d
+	github.com/quorumlock/quorum v0.0.0-20270101163517-d1f90bb97b7b
 	github.com/robfig/cron/v3 v3.0.1
 )

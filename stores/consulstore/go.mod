@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270101133432-0fc200b91d5d
+	github.com/quorumlock/quorum v0.0.0-20270101163517-d1f90bb97b7b
 )
 
 require (

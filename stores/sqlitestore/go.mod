@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270101133432-0fc200b91d5d
+	github.com/quorumlock/quorum v0.0.0-20270101163517-d1f90bb97b7b
 	modernc.org/sqlite v1.62.0
 )
 
