@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,14 +61,8 @@ type acceptingConn struct{ conn }
 func (acceptingConn) row(context.Context, query) error { return nil }
 func (acceptingConn) done()                            {}
 
-// behindFakePooler runs test in virtual time, without the environment variables that pgx reads.
+// behindFakePooler runs test in virtual time.
 func behindFakePooler(t *testing.T, test func(*testing.T, *Store)) {
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "PG") {
-			t.Setenv(name, "") // restores the value after the test
-			os.Unsetenv(name)
-		}
-	}
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{db: fakePooler{}, limits: quorum.Limits{Watches: true}}
 		s.SkipRetestPause()

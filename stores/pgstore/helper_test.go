@@ -4,10 +4,8 @@ package pgstore_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"log"
-	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -54,7 +52,6 @@ func shared(t testing.TB) *testserver.PostgresNode {
 var (
 	starting sync.Once
 	common   *testserver.PostgresNode
-	atExit   []func()
 )
 
 // suiteTB is a test whose cleanups run after all tests.
@@ -73,18 +70,6 @@ func (l *suiteTB) end() {
 
 // Logf does not use the test's log, which panics once the test has completed.
 func (l *suiteTB) Logf(format string, args ...any) { log.Printf(format, args...) }
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "8"); err != nil { // the tests mostly wait
-		panic(err)
-	}
-	code := m.Run()
-	for _, f := range atExit {
-		f()
-	}
-	os.Exit(code)
-}
 
 func pool(t testing.TB, url string) *pgxpool.Pool {
 	t.Helper()
