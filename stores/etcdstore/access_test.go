@@ -187,7 +187,7 @@ func TestNoSecretInErrors(t *testing.T) {
 // Opening succeeds even if a server is down.
 func TestOpenDoesNotContactServer(t *testing.T) {
 	t.Parallel()
-	set, err := quorum.Open(t.Context(), []string{"etcd://worker:" + password + "@127.0.0.1:1"}, etcdstore.Opener())
+	set, err := quorum.Open(t.Context(), []string{"etcd://worker:" + password + "@" + testserver.RefusingAddr(t)}, etcdstore.Opener())
 	if err != nil {
 		t.Fatal(err)
 	}

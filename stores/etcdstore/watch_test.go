@@ -151,7 +151,7 @@ func TestCompactedWatchFails(t *testing.T) {
 		})
 	}()
 	<-started
-	far.SetEndpoints("127.0.0.1:1") // this cuts the watch off without ending it
+	far.SetEndpoints(testserver.RefusingAddr(t)) // this cuts the watch off without ending it
 	nodes[0].Restart()
 	other := store(t, near)
 	var revision int64

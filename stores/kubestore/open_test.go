@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/kubestore"
 )
 
@@ -21,7 +22,7 @@ func kubeconfig(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	text := `apiVersion: v1
 kind: Config
-clusters: [{name: c, cluster: {server: "https://127.0.0.1:1"}}]
+clusters: [{name: c, cluster: {server: "https://` + testserver.RefusingAddr(t) + `"}}]
 users: [{name: u, user: {token: s3cret}}]
 contexts: [{name: here, context: {cluster: c, user: u}}, {name: there, context: {cluster: c, user: u}}]
 current-context: here

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
@@ -203,7 +204,7 @@ func TestSerializationFailureHasDefiniteOutcome(t *testing.T) {
 }
 
 func TestInvalidOptionsFailImmediately(t *testing.T) {
-	p := pool(t, "postgres://postgres@127.0.0.1:1/postgres")
+	p := pool(t, "postgres://postgres@"+testserver.RefusingAddr(t)+"/postgres")
 	for _, build := range []func() (*pgstore.Store, error){
 		func() (*pgstore.Store, error) { return pgstore.New("", p) },
 		func() (*pgstore.Store, error) { return pgstore.New("a", nil) },

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -159,12 +158,7 @@ func TestInvalidOptionsFailImmediately(t *testing.T) {
 }
 
 func TestUnreachableServerIsUndelivered(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = l.Close()
-	_, err = store(t, client(t, l.Addr().String())).Acquire(t.Context(), request("k", owner()))
+	_, err := store(t, client(t, testserver.RefusingAddr(t))).Acquire(t.Context(), request("k", owner()))
 	wantOutcome(t, err, quorum.OutcomeUndelivered)
 }
 
