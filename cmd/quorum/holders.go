@@ -24,6 +24,23 @@ func holderVotes(status *quorum.Status) (votes []quorum.Holder) {
 	return votes
 }
 
+// blockingVote returns a holder's vote, preferably one with the given label. It returns another
+// only if the lock is known to be held.
+func blockingVote(status *quorum.Status, label string) (vote quorum.Holder, found bool) {
+	held := status.Verdict == quorum.VerdictHeld
+	for _, h := range holderVotes(status) {
+		leftoverWriter := held && h.Mode == quorum.ModeExclusive && h.Owner != status.Owner
+		switch {
+		case leftoverWriter:
+		case h.Label == label && !h.Since.IsZero():
+			return h, true
+		case held:
+			vote, found = h, true
+		}
+	}
+	return vote, found
+}
+
 // explainUnknownHolder returns the reason why the stores have not shown who holds key.
 func (s *session) explainUnknownHolder(ctx context.Context, key string) error {
 	if _, err := s.Lookup(ctx, key); err != nil {

@@ -156,19 +156,18 @@ func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quor
 	if r.slots > 0 {
 		return r.slotWaitReason(e)
 	}
-	reason, details := "held by "+cmp.Or(view.Label(e.Label), "another client"), waitDetails(e)
-	status, err := locker.Inspect(writeprobe.Skip(ctx), e.Key)
-	if err != nil {
-		return reason + details
-	}
-	for _, s := range status.Stores {
-		for _, h := range s.State.Holders {
-			if h.Label == e.Label && !h.Since.IsZero() {
-				return fmt.Sprintf("%s for %s%s", reason, view.Time(time.Since(h.Since).Round(time.Second)), details)
-			}
+	age := ""
+	if status, err := locker.Inspect(writeprobe.Skip(ctx), e.Key); err == nil {
+		// The last rejection may refer to an earlier holder, or to a turn that was reserved for another waiter.
+		vote, found := blockingVote(status, e.Label)
+		if found && vote.Label != e.Label {
+			e.Label, e.Left = vote.Label, vote.Left
+		}
+		if !vote.Since.IsZero() {
+			age = " for " + view.Time(time.Since(vote.Since).Round(time.Second))
 		}
 	}
-	return reason + details
+	return "held by " + cmp.Or(view.Label(e.Label), "another client") + age + waitDetails(e)
 }
 
 // waitDetails describes the expiry of the holder's lease and the queue position, if they are known.

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/stores/memstore"
 )
 
 func TestFailedRenewalReportsAreRateLimited(t *testing.T) {
@@ -94,6 +96,71 @@ func TestPoolerAdviceIsPrintedOnlyOnATerminal(t *testing.T) {
 		r.observe(quorum.Event{Kind: quorum.EventAdvice, Store: "a", Err: request.ErrNotNotified})
 		if printed := out.Len() > 0; printed != interactive {
 			t.Errorf("on a terminal: %v; output: %q", interactive, &out)
+		}
+	}
+}
+
+func TestWaitMessageNamesTheCurrentHolder(t *testing.T) {
+	const current = `^held by current \(.*\) for 2s, expires in 28s unless renewed, queue position 3$`
+	for name, c := range map[string]struct {
+		rejectedBy string
+		holders    int // several are readers
+		want       string
+	}{
+		"after a reserved turn":   {"", 1, current},
+		"after an earlier holder": {"earlier", 1, current},
+		"among readers":           {"earlier", 2, current},
+		"during a handover":       {"earlier", 0, `^held by earlier, expires in 1s unless renewed, queue position 3$`},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store := memstore.New("a", memstore.WithClock(clock.Go()))
+			locker, err := quorum.New(store, quorum.WithClock(clock.Go()), quorum.TTL(30*time.Second), quorum.Label("current"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer locker.Close(t.Context())
+			var options []quorum.Option
+			if c.holders > 1 {
+				options = append(options, quorum.Shared())
+			}
+			for range c.holders {
+				if _, err := locker.Acquire(t.Context(), "job", options...); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(2 * time.Second)
+			e := quorum.Event{Key: "job", Err: quorum.ErrHeld, Label: c.rejectedBy, Left: time.Second, Place: 3}
+			if got := newReporter(nil).waitReason(t.Context(), locker, e); !regexp.MustCompile(c.want).MatchString(got) {
+				t.Errorf("%s: got %q, want a match of %s", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestWaitMessageIgnoresLeftoverVotes(t *testing.T) {
+	// Each letter is the owner and label of one store's vote. The owners r and s are readers.
+	for _, c := range []struct {
+		verdict                        quorum.Verdict
+		owner, votes, rejectedBy, want string
+	}{
+		{quorum.VerdictHeld, "a", "aab", "b", "a"},
+		{quorum.VerdictHeld, "a", "aar", "", "a"},
+		{quorum.VerdictHeld, "readers", "rrb", "b", "r"},
+		{quorum.VerdictHeld, "readers", "rrs", "r", "r"},
+		{quorum.VerdictUnknown, "", "ab", "a", "a"},
+		{quorum.VerdictUnknown, "", "ab", "", ""},
+		{quorum.VerdictFree, "", "b", "", ""},
+	} {
+		status := &quorum.Status{Verdict: c.verdict, Owner: c.owner}
+		for owner := range strings.SplitSeq(c.votes, "") {
+			vote := quorum.Holder{Owner: owner, Label: owner, Mode: quorum.ModeExclusive, Since: time.Unix(1, 0)}
+			if owner == "r" || owner == "s" {
+				vote.Mode = quorum.ModeShared
+			}
+			status.Stores = append(status.Stores, quorum.StoreStatus{State: quorum.State{Holders: []quorum.Holder{vote}}})
+		}
+		if got, found := blockingVote(status, c.rejectedBy); got.Label != c.want || found != (c.want != "") {
+			t.Errorf("%+v: got %q, %v", c, got.Label, found)
 		}
 	}
 }
