@@ -3,6 +3,8 @@
 package repocheck
 
 import (
+	"bufio"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,7 +38,7 @@ func TestCIContinuesAfterAFailedStepAndFails(t *testing.T) {
 	}
 }
 
-// A shell's background commands ignore SIGINT and SIGQUIT, which the tests of the CLI send.
+// A shell's background commands ignore SIGINT and SIGQUIT. Steps must not, because the tests of the CLI send them.
 func TestCIStepsDoNotIgnoreInterrupts(t *testing.T) {
 	t.Parallel()
 	command, _ := fakeCI(t, `trap 'n=$((n + 1))' INT QUIT; kill -INT $$; kill -QUIT $$; [ "$n" = 2 ]`)
@@ -91,5 +93,53 @@ func TestSignalToCIStopsItsSteps(t *testing.T) {
 				t.Error("the temporary directory remains")
 			}
 		})
+	}
+}
+
+// signalCI runs fakeCI, reads its output up to the line "ready", and sends SIGTERM. It returns the
+// unread output and a channel that is closed when .ci/run exits.
+func signalCI(t *testing.T, script string) (output *os.File, exited chan struct{}) {
+	t.Helper()
+	command, _ := fakeCI(t, script)
+	output, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	command.Stdout = w
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	w.Close()
+	exited = make(chan struct{})
+	go func() { _ = command.Wait(); close(exited) }()
+	t.Cleanup(func() {
+		_ = output.SetReadDeadline(time.Time{})
+		_, _ = io.Copy(io.Discard, output)
+		output.Close()
+	})
+	for lines := bufio.NewScanner(output); lines.Scan() && lines.Text() != "ready"; {
+	}
+	if err := command.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	return output, exited
+}
+
+func TestSignalStopsCIWhileItsOutputIsBlocked(t *testing.T) {
+	t.Parallel()
+	_, exited := signalCI(t, `[ "$1" != check ] || { echo ready; yes | head -c 2000000; }`)
+	select {
+	case <-exited:
+	case <-time.After(time.Minute):
+		t.Error(".ci/run is still running after SIGTERM")
+	}
+}
+
+func TestSignalToCIKillsAChildThatIgnoresIt(t *testing.T) {
+	t.Parallel()
+	output, _ := signalCI(t, `[ "$1" != compare ] || { (trap '' TERM; sleep 0.2; echo ready; sleep 90) & wait; }`)
+	_ = output.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := io.Copy(io.Discard, output); err != nil {
+		t.Errorf("a step's child keeps the output open after SIGTERM: %v", err)
 	}
 }
