@@ -24,21 +24,21 @@ func holderVotes(status *quorum.Status) (votes []quorum.Holder) {
 	return votes
 }
 
-// blockingVote returns a holder's vote, preferably one with the given label. It returns another
-// only if the lock is known to be held.
+// blockingVote returns a vote of the owner that has the most, because a leftover vote is in a
+// minority. It prefers the given label in a tie, and requires it unless the lock is known to be held.
 func blockingVote(status *quorum.Status, label string) (vote quorum.Holder, found bool) {
-	held := status.Verdict == quorum.VerdictHeld
+	count, most := map[string]int{}, 0
 	for _, h := range holderVotes(status) {
-		leftoverWriter := held && h.Mode == quorum.ModeExclusive && h.Owner != status.Owner
-		switch {
-		case leftoverWriter:
-		case h.Label == label && !h.Since.IsZero():
-			return h, true
-		case held:
-			vote, found = h, true
+		if h.Label != label && status.Verdict != quorum.VerdictHeld {
+			continue
+		}
+		count[h.Owner]++
+		winsTie := count[h.Owner] == most && h.Label == label
+		if count[h.Owner] > most || winsTie {
+			vote, most = h, count[h.Owner]
 		}
 	}
-	return vote, found
+	return vote, most > 0
 }
 
 // explainUnknownHolder returns the reason why the stores have not shown who holds key.
