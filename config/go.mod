@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20270101163517-d1f90bb97b7b
+	github.com/quorumlock/quorum v0.0.0-20270101202018-c1d2122fbef9
 	go.yaml.in/yaml/v3 v3.0.3
 )
