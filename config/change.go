@@ -32,24 +32,37 @@ func isEmpty(v any) bool {
 	return false
 }
 
-// addSystemChange reads the new stores from the system-wide file, unless s already has some.
-func (s *Settings) addSystemChange() {
-	path := machinestores.NewFile()
-	if s.from["new_stores"] != "" || s.storesErr != nil {
-		return
-	}
-	found, err := machinestores.ReadNew(path)
+// systemChange is the content of the system-wide file of new stores.
+type systemChange struct {
+	stores []string
+	err    error
+}
+
+// readSystemChange must be called before the current stores are read. In the other order, a client
+// that starts while the new list replaces the old one would see only the old list, which the stores
+// reject by then.
+func readSystemChange() systemChange {
+	found, err := machinestores.ReadNew(machinestores.NewFile())
 	if errors.Is(err, fs.ErrNotExist) {
-		return
+		return systemChange{}
 	}
 	if err == nil {
 		found, err = expandLocal(found)
 	}
+	return systemChange{found, err}
+}
+
+// addSystemChange adds the new stores of c, unless s already has some.
+func (s *Settings) addSystemChange(c systemChange) {
+	path := machinestores.NewFile()
+	if s.from["new_stores"] != "" || s.storesErr != nil {
+		return
+	}
 	switch {
-	case err != nil: // falling back to the old set would fail once the new one is opened
-		s.storesErr = fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, err)
-	case len(found) > 0:
-		s.newStores, s.from["new_stores"] = found, path
+	case c.err != nil: // falling back to the old set would fail once the new one is opened
+		s.storesErr = fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, c.err)
+	case len(c.stores) > 0:
+		s.newStores, s.from["new_stores"] = c.stores, path
 	}
 }
 

@@ -63,6 +63,10 @@ func read(path string, environ []string) (map[string]*Settings, []string, error)
 	if !pathGiven {
 		path = findFile(environ)
 	}
+	var change systemChange
+	if path == machinestores.Settings {
+		change = readSystemChange()
+	}
 	f, err := readFile(path)
 	if !pathGiven && errors.Is(err, fs.ErrPermission) { // the file may hold secrets, and this user may configure other stores
 		f.values, err = map[string]any{"stores": err}, nil
@@ -75,8 +79,8 @@ func read(path string, environ []string) (map[string]*Settings, []string, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	if s := all[Default]; s != nil && s.hasStores() && path == machinestores.Settings {
-		s.addSystemChange()
+	if s := all[Default]; s != nil && s.hasStores() {
+		s.addSystemChange(change)
 	}
 	if enclosing := enclosingRunStores(environ); enclosing != nil && !pathGiven {
 		if all[Default] == nil {

@@ -62,6 +62,7 @@ func systemStores(environ []string, pathGiven bool) *Settings {
 			return all[Default]
 		}
 	}
+	change := readSystemChange()
 	found, err := machinestores.Read(machinestores.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s
@@ -75,7 +76,7 @@ func systemStores(environ []string, pathGiven bool) *Settings {
 	}
 	s.stores = found
 	s.from["stores"] = machinestores.File
-	s.addSystemChange()
+	s.addSystemChange(change)
 	return s
 }
 

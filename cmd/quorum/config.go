@@ -93,6 +93,10 @@ func showSettings(stores *storeFlags, changed func(flag string) bool, asJSON boo
 	if err != nil {
 		return err
 	}
+	next, err := stores.Next(stores.next)
+	if err != nil {
+		return err
+	}
 	set, err := stores.Find()
 	if err != nil {
 		return err
@@ -100,10 +104,6 @@ func showSettings(stores *storeFlags, changed func(flag string) bool, asJSON boo
 	report := &settingsReport{Warnings: []string{}}
 	report.addStores("stores", set)
 	invalid := set.CheckDistinct()
-	next, err := stores.Next(stores.next)
-	if err != nil {
-		return err
-	}
 	if next != nil {
 		newSet, err := next.Find()
 		if err != nil {

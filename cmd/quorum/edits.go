@@ -31,17 +31,18 @@ func (c configuredSets) equal(other configuredSets) bool {
 // readSets reads the configuration files.
 func (f *storeFlags) readSets() (c configuredSets, err error) {
 	flags, err := f.Reloaded()
-	if err == nil {
-		c.current, err = specOf(flags)
-	}
 	if err != nil {
 		return c, err
 	}
-	given := f.next
-	if _, err := os.Stat(given.File); given.File != "" && errors.Is(err, fs.ErrNotExist) {
-		return c, nil // the file has been removed, or has replaced the old list
+	_, err = os.Stat(f.next.File)
+	removed := f.next.File != "" && errors.Is(err, fs.ErrNotExist) // it may have replaced the old list
+	if !removed {
+		if c.nextFlags, err = flags.Next(f.next); err != nil {
+			return c, err
+		}
 	}
-	if c.nextFlags, err = flags.Next(given); c.nextFlags != nil && err == nil {
+	c.current, err = specOf(flags)
+	if err == nil && c.nextFlags != nil {
 		c.next, err = specOf(c.nextFlags)
 	}
 	return c, err

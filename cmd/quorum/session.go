@@ -108,11 +108,14 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, common *storeFlags
 // openSets opens the set selected by flags and, during a membership change, the new set. Otherwise
 // to is nil.
 func openSets(ctx context.Context, flags *storeFlags, r *reporter, options ...quorum.Option) (from, to *storeSet, err error) {
+	next, err := flags.Next(flags.next)
+	if err != nil {
+		return nil, nil, err
+	}
 	if from, err = openStoreSet(ctx, &flags.Flags, flags, flags.ttl, r, options...); err != nil {
 		return nil, nil, err
 	}
-	next, err := flags.Next(flags.next)
-	if next != nil && err == nil {
+	if next != nil {
 		to, err = openStoreSet(ctx, next, flags, flags.ttl, r, options...)
 	}
 	return from, to, err

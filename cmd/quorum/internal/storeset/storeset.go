@@ -48,7 +48,7 @@ type Flags struct {
 
 	Wrap func(quorum.Store) quorum.Store // wraps each opened store; may be nil
 
-	fileFlag string // the flag that set File, if it is not --stores-file
+	listed   *storeList // File as Next has read it, or nil
 	settings *config.Settings
 	unread   []string          // unrecognized QUORUM_ variables
 	from     map[string]string // the source of each flag that was set from the configuration
@@ -190,19 +190,24 @@ func (f *Flags) UnreadWarnings() (warnings []string) {
 // holds the command-line flags for the new set. Without them it comes from the configuration,
 // unless flags override the old set, in which case the configuration does not apply. A file
 // without stores means that no change is in progress.
+//
+// Call Next before [Flags.Find]. Otherwise, the new list could replace the old one between the two
+// calls, and the caller would see only the old list.
 func (f *Flags) Next(given Flags) (*Flags, error) {
 	settings, err := f.Settings()
 	if err != nil {
 		return nil, err
 	}
 	if given.File != "" && len(given.Stores) == 0 {
-		if found, err := machinestores.ReadNew(given.File); err == nil && len(found) == 0 {
+		given.listed = readNewList(given.File)
+		if given.listed.isEmpty() {
 			return nil, nil
 		}
 	}
 	if !given.Named() && filepath.Clean(f.File) == machinestores.File { // naming the system-wide file must not hide its change
-		if found, err := machinestores.ReadNew(machinestores.NewFile()); len(found) > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
-			given.File = machinestores.NewFile()
+		list := readNewList(machinestores.NewFile())
+		if !list.isEmpty() && !errors.Is(list.err, fs.ErrNotExist) {
+			given.File, given.listed = list.path, list
 		}
 	}
 	next := *f
@@ -216,8 +221,7 @@ func (f *Flags) Next(given Flags) (*Flags, error) {
 	}
 	if given.Named() {
 		next.Stores = given.Stores
-		next.File = given.File
-		next.fileFlag = "--new-stores-file"
+		next.File, next.listed = given.File, given.listed
 	}
 	next.MaxTTL = cmp.Or(given.MaxTTL, next.MaxTTL)
 	return &next, nil
@@ -243,12 +247,14 @@ func (f *Flags) Find() (*Set, error) {
 	case len(f.Stores) > 0:
 		dsns, err := checkArguments(f.Stores)
 		return &Set{DSNs: dsns, Named: true, From: "--store"}, err
-	case f.File != "":
-		set, err := readFile(cmp.Or(f.fileFlag, "--stores-file")+" "+f.File, f.File)
-		if f.fileFlag != "" && errors.Is(err, fs.ErrNotExist) {
+	case f.listed != nil:
+		set, err := f.listed.check("--new-stores-file " + f.File)
+		if errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; if no membership change is in progress, create an empty file or remove the flag", err)
 		}
 		return set, err
+	case f.File != "":
+		return readFile("--stores-file "+f.File, f.File)
 	}
 	settings, err := f.Settings()
 	if err != nil {
@@ -318,37 +324,3 @@ var clusterOpeners []quorum.Opener
 type silentLogger struct{}
 
 func (silentLogger) Printf(context.Context, string, ...any) {}
-
-// readFile reads a file with one DSN per line. source identifies the file in errors.
-func readFile(source, path string) (*Set, error) {
-	found, err := machinestores.Read(path)
-	if extension := filepath.Ext(path); err != nil && slices.Contains([]string{".yaml", ".yml", ".json", ".toml"}, extension) {
-		return nil, exit.Usagef("%s: %w; for a configuration file, use --config %s", source, err, path)
-	}
-	if err != nil && strings.Contains(path, "://") {
-		return nil, exit.Usagef("%s: expected a file path but got a DSN; use --store %s", source, quorum.MaskDSN(path))
-	}
-	if err != nil {
-		return nil, exit.Usagef("%s: %w", source, err)
-	}
-	dsns, err := checkDSNs(source, found)
-	if err != nil {
-		return nil, err
-	}
-	return &Set{DSNs: dsns, Named: true, From: source, Notes: passwordWarnings(path, found)}, nil
-}
-
-// passwordWarnings returns a warning if a world-readable file contains passwords.
-func passwordWarnings(path string, dsns []string) []string {
-	info, err := os.Stat(path)
-	if err != nil || info.Mode().Perm()&0o004 == 0 || !HasPassword(dsns...) {
-		return nil
-	}
-	content, _ := os.ReadFile(path)
-	for _, dsn := range dsns {
-		if HasPassword(dsn) && strings.Contains(machinestores.PlainText(content), dsn) { // as opposed to substituted from a variable
-			return []string{fmt.Sprintf("warning: %s contains a password and is world-readable; run chmod 600 %s", path, path)}
-		}
-	}
-	return nil
-}
