@@ -373,6 +373,31 @@ func TestProgressIsReported(t *testing.T) {
 	})
 }
 
+// The other stores respond, and the change advances, while the observer handles the first stage.
+func TestSlowObserverReceivesProgressInOrder(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		stages := make(chan quorum.ChangeStage, 10)
+		s := newMigration(t, b, []int{0, 1, 2}, []int{3, 4, 5}, quorum.Observe(func(e quorum.Event) {
+			if e.Kind != quorum.EventChange {
+				return
+			}
+			if e.Stage == quorum.ChangeJoining {
+				time.Sleep(time.Hour)
+			}
+			stages <- e.Stage
+		}))
+		s.changeTo(t, quorum.ChangeDone)
+		var got []quorum.ChangeStage
+		for len(stages) > 0 {
+			got = append(got, <-stages)
+		}
+		if want := "[joining joined opened done]"; fmt.Sprint(got) != want {
+			t.Errorf("reported %v before Change returned, want %s", got, want)
+		}
+		time.Sleep(time.Hour)
+	})
+}
+
 var gone = storetest.Always(storetest.Fail(errors.New("no route")))
 
 // The new servers fail after the change has started. The change is abandoned, and a second change
