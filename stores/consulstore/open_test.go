@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
@@ -50,7 +51,7 @@ func TestOpenerRejectsInvalidDSNs(t *testing.T) {
 }
 
 func TestInvalidOptionsFailImmediately(t *testing.T) {
-	c := client(t, "127.0.0.1:1")
+	c := client(t, testserver.RefusingAddr(t))
 	for name, make := range map[string]func() (*consulstore.Store, error){
 		"no name":    func() (*consulstore.Store, error) { return consulstore.New("", c) },
 		"no client":  func() (*consulstore.Store, error) { return consulstore.New("a", nil) },
@@ -70,7 +71,7 @@ func TestInvalidOptionsFailImmediately(t *testing.T) {
 // Without the leading colon, an ACL token is parsed as a user name. It would not be sent, and it
 // would appear in errors.
 func TestTokenAsUserNameIsRejected(t *testing.T) {
-	_, err := quorum.Open(t.Context(), []string{"consul://hunter2@127.0.0.1:1"}, consulstore.Opener())
+	_, err := quorum.Open(t.Context(), []string{"consul://hunter2@" + testserver.RefusingAddr(t)}, consulstore.Opener())
 	if !errors.Is(err, quorum.ErrInvalidOption) || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("Open = %v, want ErrInvalidOption without the token", err)
 	}
@@ -78,5 +79,5 @@ func TestTokenAsUserNameIsRejected(t *testing.T) {
 
 func TestOpenerIgnoresTheTokenFileVariable(t *testing.T) {
 	t.Setenv("CONSUL_HTTP_TOKEN_FILE", filepath.Join(t.TempDir(), "missing"))
-	acceptance.MustOpen(t, consulstore.Opener(), "consul://127.0.0.1:1")
+	acceptance.MustOpen(t, consulstore.Opener(), "consul://"+testserver.RefusingAddr(t))
 }

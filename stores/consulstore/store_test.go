@@ -119,7 +119,7 @@ func TestDuplicateClusterIsDetected(t *testing.T) {
 
 // TestShortTTLsAreRejected checks that New rejects a TTL below Consul's minimum.
 func TestShortTTLsAreRejected(t *testing.T) {
-	s, err := consulstore.New("a", client(t, "127.0.0.1:1"))
+	s, err := consulstore.New("a", client(t, testserver.RefusingAddr(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -304,7 +304,7 @@ func TestNoDecisionDependsOnAStaleRead(t *testing.T) {
 // TestDocumentedLimits compares the package's documentation with the store's
 // limits. Comments name the tests that verify the other statements.
 func TestDocumentedLimits(t *testing.T) {
-	s, err := consulstore.New("a", client(t, "127.0.0.1:1"))
+	s, err := consulstore.New("a", client(t, testserver.RefusingAddr(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

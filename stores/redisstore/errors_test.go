@@ -141,7 +141,7 @@ func TestClusterNodeIsRejected(t *testing.T) {
 }
 
 func TestInvalidOptionsFailImmediately(t *testing.T) {
-	c := client(t, "127.0.0.1:1")
+	c := client(t, testserver.RefusingAddr(t))
 	for _, make := range []func() (*redisstore.Store, error){
 		func() (*redisstore.Store, error) { return redisstore.New("", c) },
 		func() (*redisstore.Store, error) { return redisstore.New("a", nil) },
