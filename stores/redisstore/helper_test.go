@@ -183,3 +183,28 @@ func keysOf(t *testing.T, c *redis.Client) []string {
 	}
 	return keys
 }
+
+// reserve takes n working connections from the pool of s.
+func reserve(t *testing.T, s *redisstore.Store, n int) (giveBack func()) {
+	t.Helper()
+	var closers []func() error
+	for range n {
+		conn := redisstore.Client(s).Conn()
+		if err := conn.Ping(t.Context()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		closers = append(closers, conn.Close)
+	}
+	return func() {
+		for _, closeConn := range closers {
+			_ = closeConn()
+		}
+	}
+}
+
+// logIn opens the usual connections of a new store one at a time. After concurrent dials, go-redis
+// can pool a connection that logs in only on first use, which fails once a test has changed the password.
+func logIn(t *testing.T, s *redisstore.Store) {
+	t.Helper()
+	reserve(t, s, redisstore.MaxWorkers+1)()
+}

@@ -56,22 +56,7 @@ func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user locks on >old ~* &* +@all"))
 	s := fromDSN(t, "redis://locks:old@"+c.addr+"?read_timeout=1h")
-	reserve := func(n int) (giveBack func()) {
-		var closers []func() error
-		for range n {
-			conn := redisstore.Client(s).Conn()
-			if err := conn.Ping(t.Context()).Err(); err != nil {
-				t.Fatal(err)
-			}
-			closers = append(closers, conn.Close)
-		}
-		return func() {
-			for _, closeConn := range closers {
-				_ = closeConn()
-			}
-		}
-	}
-	reserve(redisstore.MaxWorkers + 1)()
+	logIn(t, s)
 	own := request("own", owner())
 	mustAcquire(t, s, own)
 	held, waiter := c.queue(s, "k")
@@ -79,7 +64,7 @@ func TestReleaseNeedsNoNewConnectionBesideAScanAndALingeringRequest(t *testing.T
 	result := startAcquire(t.Context(), t, s, waiter)
 	c.awaitBlocked(1)
 	mustDo(t, c.admin, "acl", "setuser", "locks", "resetpass", ">new")
-	giveBack := reserve(usual - 1)
+	giveBack := reserve(t, s, usual-1)
 	if err := s.Release(t.Context(), own); err != nil {
 		t.Errorf("Release beside %d other calls = %v, want it to use an open connection", usual-1, err)
 	}

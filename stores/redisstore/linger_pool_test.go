@@ -108,6 +108,7 @@ func TestLingeringRequestLeavesOpenConnectionsToOtherCalls(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user locks on >old ~* &* +@all"))
 	s := fromDSN(t, "redis://locks:old@"+c.addr+"?read_timeout=1h")
+	logIn(t, s)
 	held, waiter := c.queue(s, "k")
 	result := startAcquire(t.Context(), t, s, waiter)
 	c.awaitBlocked(1)
