@@ -375,27 +375,42 @@ func TestProgressIsReported(t *testing.T) {
 
 // The other stores respond, and the change advances, while the observer handles the first stage.
 func TestSlowObserverReceivesProgressInOrder(t *testing.T) {
-	inBubble(t, 6, func(t *testing.T, b *bed) {
-		stages := make(chan quorum.ChangeStage, 10)
-		s := newMigration(t, b, []int{0, 1, 2}, []int{3, 4, 5}, quorum.Observe(func(e quorum.Event) {
-			if e.Kind != quorum.EventChange {
-				return
-			}
-			if e.Stage == quorum.ChangeJoining {
-				time.Sleep(time.Hour)
-			}
-			stages <- e.Stage
-		}))
-		s.changeTo(t, quorum.ChangeDone)
-		var got []quorum.ChangeStage
-		for len(stages) > 0 {
-			got = append(got, <-stages)
-		}
-		if want := "[joining joined opened done]"; fmt.Sprint(got) != want {
-			t.Errorf("reported %v before Change returned, want %s", got, want)
-		}
-		time.Sleep(time.Hour)
-	})
+	for name, c := range map[string]struct {
+		copyFails bool
+		want      string
+	}{
+		"complete":    {false, "[joining joined opened done]"},
+		"failed copy": {true, "[joining joined]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 6, func(t *testing.T, b *bed) {
+				defer time.Sleep(time.Hour) // lets the observer return if the test fails
+				stages := make(chan quorum.ChangeStage, 10)
+				s := newMigration(t, b, []int{0, 1, 2}, []int{3, 4, 5}, quorum.Observe(func(e quorum.Event) {
+					if e.Kind != quorum.EventChange {
+						return
+					}
+					if e.Stage == quorum.ChangeJoining {
+						time.Sleep(time.Hour)
+					}
+					stages <- e.Stage
+				}))
+				if c.copyFails {
+					b.faultAll(storetest.VerbValue, storetest.Fail(errDown))
+				}
+				if _, err := quorum.Change(t.Context(), s.old, s.new, quorum.ChangeDone); (err != nil) != c.copyFails {
+					t.Fatalf("Change = %v, want an error only if the copy fails", err)
+				}
+				var got []quorum.ChangeStage
+				for len(stages) > 0 {
+					got = append(got, <-stages)
+				}
+				if fmt.Sprint(got) != c.want {
+					t.Errorf("reported %v before Change returned, want %s", got, c.want)
+				}
+			})
+		})
+	}
 }
 
 var gone = storetest.Always(storetest.Fail(errors.New("no route")))
