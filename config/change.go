@@ -38,9 +38,9 @@ type systemChange struct {
 	err    error
 }
 
-// readSystemChange must be called before the current stores are read. In the other order, a client
-// that starts while the new list replaces the old one would see only the old list, which the stores
-// reject by then.
+// readSystemChange reads the system-wide file of new stores. Call it before reading the current
+// stores. Otherwise, a client that starts while the new list replaces the old one could see only the
+// old list, which the stores reject by then.
 func readSystemChange() systemChange {
 	found, err := machinestores.ReadNew(machinestores.NewFile())
 	if errors.Is(err, fs.ErrNotExist) {

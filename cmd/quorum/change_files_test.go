@@ -14,7 +14,7 @@ import (
 )
 
 // editDuringRead starts a job, and calls edit while the job reads path for the nth time. That read
-// still returns the former content. edited is false if the job ends before it.
+// still returns the former content. edited is false if the job ends before that read.
 func editDuringRead(t *testing.T, path string, n int, edit func(), args ...string) (job *running, edited bool) {
 	t.Helper()
 	content, err := os.ReadFile(path)

@@ -35,7 +35,7 @@ func (f *storeFlags) readSets() (c configuredSets, err error) {
 		return c, err
 	}
 	_, err = os.Stat(f.next.File)
-	removed := f.next.File != "" && errors.Is(err, fs.ErrNotExist) // it may have replaced the old list
+	removed := f.next.File != "" && errors.Is(err, fs.ErrNotExist) // the new list may have replaced the old one
 	if !removed {
 		if c.nextFlags, err = flags.Next(f.next); err != nil {
 			return c, err

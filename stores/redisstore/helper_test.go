@@ -202,8 +202,9 @@ func reserve(t *testing.T, s *redisstore.Store, n int) (giveBack func()) {
 	}
 }
 
-// logIn opens the usual connections of a new store one at a time. After concurrent dials, go-redis
-// can pool a connection that logs in only on first use, which fails once a test has changed the password.
+// logIn opens the connections that a new store would otherwise dial concurrently. After concurrent
+// dials, go-redis can pool a connection that logs in only on first use, which fails once a test has
+// changed the password.
 func logIn(t *testing.T, s *redisstore.Store) {
 	t.Helper()
 	reserve(t, s, redisstore.MaxWorkers+1)()

@@ -48,7 +48,7 @@ type Flags struct {
 
 	Wrap func(quorum.Store) quorum.Store // wraps each opened store; may be nil
 
-	listed   *storeList // File as Next has read it, or nil
+	listed   *storeList // the content of File if Next has cached it, or nil
 	settings *config.Settings
 	unread   []string          // unrecognized QUORUM_ variables
 	from     map[string]string // the source of each flag that was set from the configuration
