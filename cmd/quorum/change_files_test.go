@@ -86,7 +86,7 @@ func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
 					putLines(t, source.newFile, next...)
 				}
 				t.Cleanup(func() { _, _ = os.Remove(source.file), os.Remove(source.newFile) })
-				args := slices.Concat([]string{"run", "--max-ttl", shortTTL.String(), "--ttl", shortTTL.String()}, source.flags, []string{"key", "--", "true"})
+				args := slices.Concat([]string{"run"}, shortLeases, source.flags, []string{"key", "--", "true"})
 				for read := 1; ; read++ {
 					configure(old, next)
 					job, edited := editDuringRead(t, stalled, read, func() { configure(next, nil) }, args...)
