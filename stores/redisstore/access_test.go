@@ -132,7 +132,6 @@ func TestPasswordRotationKeepsLocks(t *testing.T) {
 	inline, fromFile := fromDSN(t, "redis://app:old@"+node.Addr), fromDSN(t, "redis://app@"+node.Addr+"?password_file="+file)
 	r := request("k", owner())
 	r.TTL, r.MaxTTL = time.Hour, time.Hour
-	logIn(t, inline)
 	declareNewFor(t, inline, r)
 	mustAcquire(t, fromFile, r)
 
