@@ -16,7 +16,7 @@ import (
 // nothing if a setting may be a relative path, because configuration files, passwords and certificates
 // are read again while the lock is held.
 func leaveDirectory(flags *storeFlags, s *session) {
-	values := slices.Concat([]string{flags.Config, flags.File, flags.New.File}, possiblePaths(s.set), possiblePaths(s.next))
+	values := slices.Concat([]string{flags.Config, flags.File, flags.next.File}, possiblePaths(s.set), possiblePaths(s.next))
 	for _, variable := range os.Environ() { // client libraries have variables too, such as PGSSLCERT
 		if name, value, _ := strings.Cut(variable, "="); name != "_" { // a shell sets _ to the program's path
 			values = append(values, value)

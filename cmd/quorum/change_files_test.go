@@ -59,29 +59,22 @@ func awaitReader(t *testing.T, path string, job *running) (pipe *os.File) {
 	return pipe
 }
 
-// completedChange returns two sets whose stores reject a job that sees the old set without the new one.
-func completedChange(t *testing.T) (old, next []string) {
-	t.Helper()
-	all := directories(t, "a", "b", "c", "d")
-	old, next = all[:3], all[1:]
-	run(t, strings.Join(old, " "), append([]string{"change", "done", "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", next...)...)...).expect(0)
-	return old, next
-}
-
+// A job that sees the old list without the new one is rejected by the stores.
 func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
-	old, next := completedChange(t)
+	all := directories(t, "a", "b", "c", "d")
+	old, next := all[:3], all[1:]
+	run(t, strings.Join(old, " "), append([]string{"change", "done", "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", next...)...)...).expect(0)
+
 	systemNew := filepath.Join(filepath.Dir(systemFile), "new-stores")
 	own, ownNew := filepath.Join(t.TempDir(), "stores"), filepath.Join(t.TempDir(), "new-stores")
 	for name, source := range map[string]struct {
 		file, newFile string
 		flags         []string
 	}{
-		"system list":          {systemFile, systemNew, nil},
-		"system settings":      {systemFile + ".yaml", systemNew, nil},
-		"named system list":    {systemFile, systemNew, []string{"--stores-file", systemFile}},
-		"flags":                {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
-		"system list and flag": {systemFile, ownNew, []string{"--new-stores-file", ownNew}},
-		"settings and flag":    {own + ".yaml", ownNew, []string{"--config", own + ".yaml", "--new-stores-file", ownNew}},
+		"system list":       {systemFile, systemNew, nil},
+		"system settings":   {systemFile + ".yaml", systemNew, nil},
+		"named system list": {systemFile, systemNew, []string{"--stores-file", systemFile}},
+		"flags":             {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
 	} {
 		for _, stalled := range []string{source.file, source.newFile} {
 			t.Run(name+", reading "+filepath.Base(stalled), func(t *testing.T) {
@@ -105,14 +98,4 @@ func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestJobReadsNewListFromPipeOnce(t *testing.T) {
-	t.Parallel()
-	old, next := completedChange(t)
-	newFile := filepath.Join(t.TempDir(), "new-stores")
-	putLines(t, newFile, next...)
-	args := slices.Concat([]string{"run", "--new-stores-file", newFile}, shortLeases, repeatFlag("--store", old...), []string{"key", "--", "true"})
-	job, _ := editDuringRead(t, newFile, 1, func() { putLines(t, newFile) }, args...)
-	job.expect(0)
 }

@@ -93,7 +93,7 @@ func showSettings(stores *storeFlags, changed func(flag string) bool, asJSON boo
 	if err != nil {
 		return err
 	}
-	next, err := stores.Next()
+	next, err := stores.Next(stores.next)
 	if err != nil {
 		return err
 	}

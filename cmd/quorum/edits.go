@@ -34,10 +34,10 @@ func (f *storeFlags) readSets() (c configuredSets, err error) {
 	if err != nil {
 		return c, err
 	}
-	_, err = os.Stat(f.New.File)
-	removed := f.New.File != "" && errors.Is(err, fs.ErrNotExist) // the new list may have replaced the old one
+	_, err = os.Stat(f.next.File)
+	removed := f.next.File != "" && errors.Is(err, fs.ErrNotExist) // the new list may have replaced the old one
 	if !removed {
-		if c.nextFlags, err = flags.Next(); err != nil {
+		if c.nextFlags, err = flags.Next(f.next); err != nil {
 			return c, err
 		}
 	}

@@ -20,9 +20,11 @@ import (
 	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
-// storeFlags selects the stores of a subcommand.
+// storeFlags selects the stores of a subcommand. During a membership change, the new set comes
+// from next or else from the configuration.
 type storeFlags struct {
 	storeset.Flags
+	next      storeset.Flags
 	callLimit time.Duration // 0 selects the default
 	ttl       time.Duration // of the subcommand's leases; 0 selects MaxTTL
 }
@@ -37,14 +39,14 @@ func (f *storeFlags) Register(cmd *cobra.Command, names ...string) {
 // registerNext adds the flags that name the new set.
 func (f *storeFlags) registerNext(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringArrayVar(&f.New.Stores, "new-store", nil, "DSN of a store in the new set during a membership change; repeatable")
-	flags.StringVar(&f.New.File, "new-stores-file", "", "file with the DSNs of the new set, one per line; empty means no change")
-	flags.DurationVar(&f.New.MaxTTL, "new-max-ttl", 0, "--max-ttl of the new set (default: same as the old set)")
+	flags.StringArrayVar(&f.next.Stores, "new-store", nil, "DSN of a store in the new set during a membership change; repeatable")
+	flags.StringVar(&f.next.File, "new-stores-file", "", "file with the DSNs of the new set, one per line; empty means no change")
+	flags.DurationVar(&f.next.MaxTTL, "new-max-ttl", 0, "--max-ttl of the new set (default: same as the old set)")
 }
 
 // readsStandardInput reports whether one of the configuration files is standard input.
 func (f *storeFlags) readsStandardInput() bool {
-	return slices.ContainsFunc([]string{f.File, f.New.File, f.Config}, func(path string) bool {
+	return slices.ContainsFunc([]string{f.File, f.next.File, f.Config}, func(path string) bool {
 		return slices.Contains([]string{"/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"}, path)
 	})
 }

@@ -55,7 +55,7 @@ func (r *runFlags) watchFiles(ctx context.Context, s *session) (*fileWatcher, er
 	}
 	w.latest.Store(&jobSets{s.set, s.next, w.flags.timing()})
 	ctx, w.cancel = context.WithCancel(ctx)
-	if r.stores.Rereadable() {
+	if r.stores.Rereadable() && r.stores.next.Rereadable() {
 		w.running.Go(func() { w.run(ctx) }) // ends when stop is called
 	}
 	return w, nil

@@ -108,7 +108,7 @@ func openStoreSet(ctx context.Context, flags *storeset.Flags, common *storeFlags
 // openSets opens the set selected by flags and, during a membership change, the new set. Otherwise
 // to is nil.
 func openSets(ctx context.Context, flags *storeFlags, r *reporter, options ...quorum.Option) (from, to *storeSet, err error) {
-	next, err := flags.Next()
+	next, err := flags.Next(flags.next)
 	if err != nil {
 		return nil, nil, err
 	}

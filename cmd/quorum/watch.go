@@ -56,7 +56,7 @@ func (f *watchFlags) watch(ctx context.Context, stderr io.Writer) (*monitor, err
 	w.session.Store(s)
 	w.Explain = func(status *quorum.Status) { w.session.Load().explainTimeouts(status) }
 	w.WasUsed = func(ctx context.Context) bool { return w.session.Load().wasUsed(ctx) }
-	if f.stores.Rereadable() {
+	if f.stores.Rereadable() && f.stores.next.Rereadable() {
 		w.Reload = func(ctx context.Context) { w.rotateCredentials(ctx, &f.stores) }
 	}
 	w.Reopen = func(ctx context.Context) (*quorum.Locker, []*view.Reader) {

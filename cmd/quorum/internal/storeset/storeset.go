@@ -45,12 +45,10 @@ type Flags struct {
 	MaxTTL   time.Duration
 	Config   string // a configuration file
 	Resource string // a resource in that file
-	New      NewFlags
 
 	Wrap func(quorum.Store) quorum.Store // wraps each opened store; may be nil
 
-	listed   *storeList // in the result of Next, the content of File, or nil
-	newList  *storeList // the list of the new set if Settings has read it, or nil
+	listed   *storeList // the content of File if Next has cached it, or nil
 	settings *config.Settings
 	unread   []string          // unrecognized QUORUM_ variables
 	from     map[string]string // the source of each flag that was set from the configuration
@@ -92,12 +90,10 @@ func (f *Flags) Reloaded() (*Flags, error) {
 // Rereadable reports whether reading the files again is harmless. A pipe, as in --config <(...) or
 // /dev/stdin, would block or consume the input of another process.
 func (f *Flags) Rereadable() bool {
-	return !slices.ContainsFunc([]string{f.File, f.New.File, cmp.Or(f.Config, os.Getenv(FileVariable))}, isSpecialFile)
-}
-
-func isSpecialFile(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && !info.Mode().IsRegular()
+	return !slices.ContainsFunc([]string{f.File, cmp.Or(f.Config, os.Getenv(FileVariable))}, func(path string) bool {
+		info, err := os.Stat(path)
+		return err == nil && !info.Mode().IsRegular()
+	})
 }
 
 // RegisterStores adds the flags that select stores, for a subcommand that reads no settings.
@@ -166,7 +162,6 @@ func (f *Flags) Explain(err error) error {
 // Settings returns the settings in the file and the environment.
 func (f *Flags) Settings() (*config.Settings, error) {
 	if f.settings == nil {
-		f.newList = f.preloadNewList()
 		settings, unread, err := config.Read(f.Config, cmp.Or(f.Resource, config.Default), os.Environ())
 		if err != nil && f.Config != "" && filepath.Ext(f.Config) == "" {
 			return nil, exit.Usagef("%w; for a list of stores, use --stores-file %s", err, f.Config)
@@ -189,6 +184,47 @@ func (f *Flags) UnreadWarnings() (warnings []string) {
 		warnings = append(warnings, warning)
 	}
 	return warnings
+}
+
+// Next returns the flags for the new set during a membership change, and nil otherwise. given
+// holds the command-line flags for the new set. Without them it comes from the configuration,
+// unless flags override the old set, in which case the configuration does not apply. A file
+// without stores means that no change is in progress.
+//
+// Call Next before [Flags.Find]. Otherwise, the new list could replace the old one between the two
+// calls, and the caller would see only the old list.
+func (f *Flags) Next(given Flags) (*Flags, error) {
+	settings, err := f.Settings()
+	if err != nil {
+		return nil, err
+	}
+	if given.File != "" && len(given.Stores) == 0 {
+		given.listed = readNewList(given.File)
+		if given.listed.isEmpty() {
+			return nil, nil
+		}
+	}
+	if !given.Named() && filepath.Clean(f.File) == machinestores.File { // naming the system-wide file must not hide its change
+		list := readNewList(machinestores.NewFile())
+		if !list.isEmpty() && !errors.Is(list.err, fs.ErrNotExist) {
+			given.File, given.listed = list.path, list
+		}
+	}
+	next := *f
+	if changed := settings.Next(); changed != nil && !f.Named() {
+		next.settings = changed
+		if changed.MaxTTL() != settings.MaxTTL() {
+			next.MaxTTL = changed.MaxTTL()
+		}
+	} else if !given.Named() && given.MaxTTL == 0 {
+		return nil, nil
+	}
+	if given.Named() {
+		next.Stores = given.Stores
+		next.File, next.listed = given.File, given.listed
+	}
+	next.MaxTTL = cmp.Or(given.MaxTTL, next.MaxTTL)
+	return &next, nil
 }
 
 // Named reports whether the stores were specified with a flag.

@@ -157,20 +157,18 @@ func TestNewSetIsResolvedFromFlagsAndSettings(t *testing.T) {
 	t.Setenv(Variable, "file:/old")
 	t.Setenv("QUORUM_NEW_STORES", "file:/variable")
 	for _, c := range []struct {
-		old   Flags
-		given NewFlags
-		want  string // a store, an error, or empty if no change is in progress
+		old, given Flags
+		want       string // a store, an error, or empty if no change is in progress
 	}{
-		{Flags{}, NewFlags{}, "file:///variable"},
-		{Flags{}, NewFlags{Stores: []string{"file:/flag"}}, "file:///flag"},
-		{Flags{}, NewFlags{File: filepath.Join(dir, "new")}, "file:///flag"},
-		{Flags{}, NewFlags{File: filepath.Join(dir, "empty")}, ""},
-		{Flags{}, NewFlags{File: filepath.Join(dir, "none")}, "--new-stores-file " + dir},
-		{Flags{Stores: []string{"file:/other"}}, NewFlags{}, ""},
-		{Flags{Stores: []string{"file:/other"}}, NewFlags{MaxTTL: time.Second}, "file:///other"},
+		{Flags{}, Flags{}, "file:///variable"},
+		{Flags{}, Flags{Stores: []string{"file:/flag"}}, "file:///flag"},
+		{Flags{}, Flags{File: filepath.Join(dir, "new")}, "file:///flag"},
+		{Flags{}, Flags{File: filepath.Join(dir, "empty")}, ""},
+		{Flags{}, Flags{File: filepath.Join(dir, "none")}, "--new-stores-file " + dir},
+		{Flags{Stores: []string{"file:/other"}}, Flags{}, ""},
+		{Flags{Stores: []string{"file:/other"}}, Flags{MaxTTL: time.Second}, "file:///other"},
 	} {
-		c.old.New = c.given
-		next, err := c.old.Next()
+		next, err := c.old.Next(c.given)
 		got := ""
 		if next != nil && err == nil {
 			var set *Set
@@ -230,17 +228,13 @@ func TestLocalStoreIsAcceptedBeforeItsDirectoryExists(t *testing.T) {
 func TestSystemFileNamedByAFlagFollowsItsChange(t *testing.T) {
 	useTempSystemFiles(t)
 	old := Flags{File: machinestores.File}
-	if next, err := old.Next(); next != nil || err != nil {
+	if next, err := old.Next(Flags{}); next != nil || err != nil {
 		t.Fatalf("without new-stores: Next = %+v, %v", next, err)
 	}
 	if err := os.WriteFile(machinestores.NewFile(), []byte("file:/new\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	reloaded, err := old.Reloaded()
-	if err != nil {
-		t.Fatal(err)
-	}
-	next, err := reloaded.Next()
+	next, err := old.Next(Flags{})
 	if next == nil || err != nil {
 		t.Fatalf("Next = %+v, %v", next, err)
 	}
