@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -59,22 +60,29 @@ func awaitReader(t *testing.T, path string, job *running) (pipe *os.File) {
 	return pipe
 }
 
-// A job that sees the old list without the new one is rejected by the stores.
-func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
+// completedChange returns two sets whose stores reject a job that sees the old set without the new one.
+func completedChange(t *testing.T) (old, next []string) {
+	t.Helper()
 	all := directories(t, "a", "b", "c", "d")
-	old, next := all[:3], all[1:]
+	old, next = all[:3], all[1:]
 	run(t, strings.Join(old, " "), append([]string{"change", "done", "--max-ttl", shortTTL.String()}, repeatFlag("--new-store", next...)...)...).expect(0)
+	return old, next
+}
 
+func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
+	old, next := completedChange(t)
 	systemNew := filepath.Join(filepath.Dir(systemFile), "new-stores")
 	own, ownNew := filepath.Join(t.TempDir(), "stores"), filepath.Join(t.TempDir(), "new-stores")
 	for name, source := range map[string]struct {
 		file, newFile string
 		flags         []string
 	}{
-		"system list":       {systemFile, systemNew, nil},
-		"system settings":   {systemFile + ".yaml", systemNew, nil},
-		"named system list": {systemFile, systemNew, []string{"--stores-file", systemFile}},
-		"flags":             {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
+		"system list":          {systemFile, systemNew, nil},
+		"system settings":      {systemFile + ".yaml", systemNew, nil},
+		"named system list":    {systemFile, systemNew, []string{"--stores-file", systemFile}},
+		"flags":                {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
+		"system list and flag": {systemFile, ownNew, []string{"--new-stores-file", ownNew}},
+		"settings and flag":    {own + ".yaml", ownNew, []string{"--config", own + ".yaml", "--new-stores-file", ownNew}},
 	} {
 		for _, stalled := range []string{source.file, source.newFile} {
 			t.Run(name+", reading "+filepath.Base(stalled), func(t *testing.T) {
@@ -97,5 +105,50 @@ func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestJobReadsNewListFromPipeOnce(t *testing.T) {
+	t.Parallel()
+	old, next := completedChange(t)
+	newFile := filepath.Join(t.TempDir(), "new-stores")
+	putLines(t, newFile, next...)
+	args := slices.Concat([]string{"run", "--new-stores-file", newFile}, shortLeases, repeatFlag("--store", old...), []string{"key", "--", "true"})
+	job, _ := editDuringRead(t, newFile, 1, func() { putLines(t, newFile) }, args...)
+	job.expect(0)
+}
+
+func TestHandleCommandSeesChangeThatBeginsWhileRenewerIsSilent(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"held", "release"} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			all := directories(t, "a", "b", "c", "d")
+			file, newFile := write(t, "stores", strings.Join(all[:3], "\n")), write(t, "new-stores", "")
+			flags := []string{"--stores-file", file, "--new-stores-file", newFile, "--max-ttl", shortTTL.String()}
+			handle := acquire(t, "", slices.Concat(flags, shortLeases, []string{"key"})...)
+			path := socketPath(mustParseHandle(t, handle))
+			if err := os.Rename(path, path+".real"); err != nil {
+				t.Fatal(err)
+			}
+			defer os.Rename(path+".real", path)
+			silent, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer silent.Close()
+			if err := silent.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+			r := begin(t, "", slices.Concat([]string{command}, flags, []string{handle})...)
+			conn, err := silent.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			putLines(t, newFile, all[1:]...)
+			applyOnceFollowed(t, flags...)
+			_ = conn.Close()
+			r.expect(0)
+		})
 	}
 }
