@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 )
 
 // editDuringRead starts a job, and calls edit while the job reads path for the nth time. That read
@@ -151,4 +153,14 @@ func TestHandleCommandSeesChangeThatBeginsWhileRenewerIsSilent(t *testing.T) {
 			r.expect(0)
 		})
 	}
+}
+
+func TestJobRejectsListsOnReservedFileDescriptors(t *testing.T) {
+	t.Parallel()
+	list := write(t, "stores", directories(t, "a")[0])
+	redirect := "exec 3<" + list + " 4<" + list + " 5<" + list
+	for _, flag := range []string{"--stores-file=/dev/fd/3", "--stores-file=/proc/self/fd/4", "--new-stores-file=/dev/fd/3"} {
+		beginAfter(t, stores(t), redirect, "run", flag, "key", "--", "true").expect(exit.Usage).mentions("descriptor 3 or 4")
+	}
+	beginAfter(t, "", redirect, "run", "--stores-file=/dev/fd/5", "key", "--", "true").expect(0)
 }

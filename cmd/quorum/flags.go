@@ -46,8 +46,18 @@ func (f *storeFlags) registerNext(cmd *cobra.Command) {
 
 // readsStandardInput reports whether one of the configuration files is standard input.
 func (f *storeFlags) readsStandardInput() bool {
+	return f.readsAny("/dev/stdin", "/dev/fd/0", "/proc/self/fd/0")
+}
+
+// readsHolderPipes reports whether one of the configuration files is a descriptor that quorum hold
+// uses to communicate with quorum run. Reading it there would block forever.
+func (f *storeFlags) readsHolderPipes() bool {
+	return f.readsAny("/dev/fd/3", "/dev/fd/4", "/proc/self/fd/3", "/proc/self/fd/4")
+}
+
+func (f *storeFlags) readsAny(paths ...string) bool {
 	return slices.ContainsFunc([]string{f.File, f.next.File, f.Config}, func(path string) bool {
-		return slices.Contains([]string{"/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"}, path)
+		return slices.Contains(paths, path)
 	})
 }
 
