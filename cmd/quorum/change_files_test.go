@@ -79,12 +79,10 @@ func TestJobStartsWhileNewListReplacesOldOne(t *testing.T) {
 		file, newFile string
 		flags         []string
 	}{
-		"system list":          {systemFile, systemNew, nil},
-		"system settings":      {systemFile + ".yaml", systemNew, nil},
-		"named system list":    {systemFile, systemNew, []string{"--stores-file", systemFile}},
-		"flags":                {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
-		"system list and flag": {systemFile, ownNew, []string{"--new-stores-file", ownNew}},
-		"settings and flag":    {own + ".yaml", ownNew, []string{"--config", own + ".yaml", "--new-stores-file", ownNew}},
+		"system list":       {systemFile, systemNew, nil},
+		"system settings":   {systemFile + ".yaml", systemNew, nil},
+		"named system list": {systemFile, systemNew, []string{"--stores-file", systemFile}},
+		"flags":             {own, ownNew, []string{"--stores-file", own, "--new-stores-file", ownNew}},
 	} {
 		for _, stalled := range []string{source.file, source.newFile} {
 			t.Run(name+", reading "+filepath.Base(stalled), func(t *testing.T) {

@@ -192,8 +192,7 @@ func (f *Flags) UnreadWarnings() (warnings []string) {
 // without stores means that no change is in progress.
 //
 // Call Next before [Flags.Find]. Otherwise, the new list could replace the old one between the two
-// calls, and the caller would see only the old list. For the same reason, Next may make Find read the
-// configuration again.
+// calls, and the caller would see only the old list.
 func (f *Flags) Next(given Flags) (*Flags, error) {
 	settings, err := f.Settings()
 	if err != nil {
@@ -202,9 +201,6 @@ func (f *Flags) Next(given Flags) (*Flags, error) {
 	if given.File != "" && len(given.Stores) == 0 {
 		given.listed = readNewList(given.File)
 		if given.listed.isEmpty() {
-			if !f.Named() && f.Rereadable() {
-				f.settings = nil // the list may have replaced their stores since they were read
-			}
 			return nil, nil
 		}
 	}
