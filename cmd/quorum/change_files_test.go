@@ -157,7 +157,7 @@ func TestJobRejectsListsOnReservedFileDescriptors(t *testing.T) {
 	t.Parallel()
 	list := write(t, "stores", directories(t, "a")[0])
 	redirect := "exec 3<" + list + " 4<" + list + " 5<" + list
-	for _, flag := range []string{"--stores-file=/dev/fd/3", "--stores-file=/proc/self/fd/4", "--new-stores-file=/dev/fd/3"} {
+	for _, flag := range []string{"--stores-file=/dev/fd/3", "--stores-file=/proc/self/fd/4", "--new-stores-file=/dev/fd//3"} {
 		beginAfter(t, stores(t), redirect, "run", flag, "key", "--", "true").expect(exit.Usage).mentions("descriptor 3 or 4")
 	}
 	beginAfter(t, "", redirect, "run", "--stores-file=/dev/fd/5", "key", "--", "true").expect(0)

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -50,14 +51,14 @@ func (f *storeFlags) readsStandardInput() bool {
 }
 
 // readsHolderPipes reports whether one of the configuration files is a descriptor that quorum hold
-// uses to communicate with quorum run. Reading it there would block forever.
+// uses to communicate with quorum run. Reading that descriptor would block forever.
 func (f *storeFlags) readsHolderPipes() bool {
 	return f.readsAny("/dev/fd/3", "/dev/fd/4", "/proc/self/fd/3", "/proc/self/fd/4")
 }
 
 func (f *storeFlags) readsAny(paths ...string) bool {
 	return slices.ContainsFunc([]string{f.File, f.next.File, f.Config}, func(path string) bool {
-		return slices.Contains(paths, path)
+		return slices.Contains(paths, filepath.Clean(path))
 	})
 }
 

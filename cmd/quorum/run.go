@@ -203,7 +203,7 @@ func (r *runFlags) check(cmd *cobra.Command) (err error) {
 	case !r.noCommand && r.stores.readsStandardInput():
 		return exit.Usagef("quorum run cannot read its stores from standard input, which belongs to the command; use a file or QUORUM_STORES")
 	case !r.noCommand && r.stores.readsHolderPipes():
-		return exit.Usagef("quorum run cannot read its stores from file descriptor 3 or 4, which it uses internally; use a higher one, a file or QUORUM_STORES")
+		return exit.Usagef("quorum run cannot read its stores from file descriptor 3 or 4, which it uses internally; use descriptor 5 or higher, a file or QUORUM_STORES")
 	case r.again && !changed("once"):
 		return exit.Usagef("--again requires --once")
 	case len(r.also) > 0 && changed("slots"):
