@@ -54,11 +54,6 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 		return exit.Usagef("%v", err)
 	}
 	signals := catchSignals()
-	if path, err := filepath.Abs(r.stores.Config); err == nil && r.stores.Config != "" { // for nested invocations of quorum
-		if err := os.Setenv(storeset.FileVariable, path); err != nil {
-			return err
-		}
-	}
 	s, watcher, err := r.open(ctx, stderr)
 	if err != nil {
 		return err
@@ -173,7 +168,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		message(s.reporter.stderr, "the command has exited; keeping the lock on %q until its remaining processes exit: %s; "+
 			"to start a daemon, use setsid and redirect both standard output and error", key, processList(awaited))
 	}
-	result, lost := holder.Run(commandEnvironment(os.Environ(), s, held, r.mode(), time.Now()), supervisor, signals)
+	result, lost := holder.Run(commandEnvironment(r.environWithConfig(), s, held, r.mode(), time.Now()), supervisor, signals)
 	if len(result.Background) > 0 {
 		message(s.reporter.stderr, "warning: the command has exited and left processes running without the lock on %q: %s; "+
 			"end the script with wait, or start a daemon with setsid and redirect both standard output and error", key, processList(result.Background))
@@ -365,4 +360,16 @@ func commandEnvironment(inherited []string, s *session, held lock, mode string, 
 		validUntilVariable+"="+strconv.FormatInt(now.Add(held.Remaining()).UnixMilli(), 10),
 		heldVariable+"="+strings.TrimSpace(entries),
 	)
+}
+
+// environWithConfig returns the environment with the file of --config, for nested invocations of quorum.
+// This process keeps its own variable, because that file may inherit its stores from the default one.
+func (r *runFlags) environWithConfig() []string {
+	path, err := filepath.Abs(r.stores.Config)
+	if err != nil || r.stores.Config == "" {
+		return os.Environ()
+	}
+	const prefix = storeset.FileVariable + "="
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, prefix) })
+	return append(env, prefix+path)
 }
