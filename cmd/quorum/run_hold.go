@@ -54,11 +54,12 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 		return exit.Usagef("%v", err)
 	}
 	signals := catchSignals()
+	environ := r.environWithConfig() // the working directory may be removed during the wait
 	s, watcher, err := r.open(ctx, stderr)
 	if err != nil {
 		return err
 	}
-	result := r.holdWhileRunning(ctx, s, watcher, key, holder, signals)
+	result := r.holdWhileRunning(ctx, s, watcher, key, environ, holder, signals)
 	s.closeLimit += r.minHold // Close keeps the lock until then
 	closed := make(chan struct{})
 	go func() { // ends shortly after s.closeLimit at the latest
@@ -119,7 +120,7 @@ func (r *runFlags) shouldReportMissedTick(ctx context.Context, s *session, key s
 	return r.once != "" && !r.expectsConflict() && !s.handledElsewhere(ctx, key, r.once)
 }
 
-func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, holder *job.Holder, signals <-chan os.Signal) error {
+func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, environ []string, holder *job.Holder, signals <-chan os.Signal) error {
 	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
 		held, err := r.acquireFollowing(ctx, s, watcher, key)
@@ -168,7 +169,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		message(s.reporter.stderr, "the command has exited; keeping the lock on %q until its remaining processes exit: %s; "+
 			"to start a daemon, use setsid and redirect both standard output and error", key, processList(awaited))
 	}
-	result, lost := holder.Run(commandEnvironment(r.environWithConfig(), s, held, r.mode(), time.Now()), supervisor, signals)
+	result, lost := holder.Run(commandEnvironment(environ, s, held, r.mode(), time.Now()), supervisor, signals)
 	if len(result.Background) > 0 {
 		message(s.reporter.stderr, "warning: the command has exited and left processes running without the lock on %q: %s; "+
 			"end the script with wait, or start a daemon with setsid and redirect both standard output and error", key, processList(result.Background))
