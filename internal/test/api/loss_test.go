@@ -155,9 +155,12 @@ func TestVotesRevokedEarlyAreNoticedAtTheNextRenewal(t *testing.T) {
 		l := b.locker(quorum.TTL(30 * time.Second))
 		start := time.Now()
 		lease := must(t, l, "k")
-		time.Sleep(time.Second)
+		b.settle() // after a second, the holder watches its lock, and could repair one vote before the next is wiped
 		b.wipe("k", 0, 1, 2)
-		<-lease.Context().Done()
+		select {
+		case <-lease.Context().Done():
+		case <-time.After(time.Minute):
+		}
 		within(t, "the loss", time.Since(start), time.Second, 10100*time.Millisecond)
 		b.settle()
 		if b.storesHolding("k") != 2 {
