@@ -24,6 +24,9 @@ var errLeftovers = &specificError{
 // trackLeftovers reports the progress of the lease's release or rollback. orphaned means that no caller of
 // Release is waiting for it. The caller holds the driver's lock.
 func (l *Lease) trackLeftovers(orphaned bool) {
+	if l.settings.onWithdrawn != nil && l.machine.Quorum().ReleaseState().Decided {
+		l.settings.onWithdrawn()
+	}
 	votes := l.machine.Leftovers()
 	repeats := l.pending != nil && l.pending.retry == retryReleased
 	if ordinaryLoser := votes.Lost && votes.Failed == 0 && !repeats; ordinaryLoser && l.leftovers == nil {

@@ -84,3 +84,69 @@ func TestDroppedAcquisitionDoesNotMakeAHungStoreLookHealthy(t *testing.T) {
 		}
 	})
 }
+
+// fillSlots makes a single attempt for each of the free slots.
+func fillSlots(t *testing.T, slots *quorum.Slots, free int) {
+	t.Helper()
+	for ; free > 0; free-- {
+		if _, err := slots.TryAcquire(t.Context()); err != nil {
+			t.Fatalf("with %d free slots: %v", free, err)
+		}
+	}
+}
+
+func releasesKey(key string) func(storetest.Call) bool {
+	return func(c storetest.Call) bool { return c.Verb == storetest.VerbRelease && c.Request.Key == key }
+}
+
+func TestTryAcquireGetsTheSurplusSlotsOfAnEarlierSearch(t *testing.T) {
+	const n = 20
+	for range 20 { // the order of a search is random
+		inBubble(t, 1, func(t *testing.T, b *bed) {
+			l, view := b.ownView(quorum.InFlight(1))
+			view[0].Set(storetest.On(releasesKey("other"), storetest.Latency(100*time.Millisecond)))
+			go must(t, l, "other").Release(t.Context()) // keeps the releases of surplus slots from being sent
+			synctest.Wait()
+			fillSlots(t, mustSlots(t, l, n), n)
+		})
+	}
+}
+
+// abandonWait lets a call give up in the queues of all n slots, and returns the leases that hold them.
+func (b *bed) abandonWait(slots *quorum.Slots, n int) []*quorum.Lease {
+	held := b.occupySlots(n)
+	if _, err := slots.Acquire(b.t.Context(), quorum.Wait(3*time.Second)); !errors.Is(err, quorum.ErrHeld) {
+		b.t.Fatalf("Acquire = %v, want ErrHeld", err)
+	}
+	return held
+}
+
+func TestTryAcquireGetsASlotWhoseQueueAnEarlierCallIsLeaving(t *testing.T) {
+	for _, stores := range []int{1, 3} {
+		for _, n := range []int{1, 2, 10} {
+			inBubble(t, stores, func(t *testing.T, b *bed) {
+				l, view := b.ownView()
+				for _, link := range view {
+					link.Set(storetest.On(releasesKey("pool#1"), storetest.Latency(10*time.Millisecond)))
+				}
+				_ = b.abandonWait(mustSlots(t, l, n), n)[0].Release(t.Context())
+				fillSlots(t, mustSlots(t, l, n), 1)
+			})
+		}
+	}
+}
+
+func TestTryAcquireDoesNotWaitForAWithdrawalFromAFailedMinority(t *testing.T) {
+	const n = 2
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l, view := b.ownView()
+		view[2].Set(storetest.On(releasesKey("pool#1"), storetest.Fail(nil)))
+		slots := mustSlots(t, l, n)
+		b.abandonWait(slots, n)
+		began := time.Now()
+		_, err := slots.TryAcquire(t.Context())
+		if took := time.Since(began); !errors.Is(err, quorum.ErrHeld) || took > 0 {
+			t.Errorf("TryAcquire = %v after %v of virtual time", err, took)
+		}
+	})
+}

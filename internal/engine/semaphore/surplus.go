@@ -1,0 +1,62 @@
+package semaphore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
+)
+
+// Surplus tracks the slots and queue entries that a Locker's searches no longer need. A call does not wait
+// for their removal, so they can make the semaphore look full to the next one. The zero value is ready to use.
+type Surplus struct {
+	mu      sync.Mutex
+	pending map[string]Removals // by the key of the semaphore
+}
+
+// Removals has a channel for each removal, which is closed when it ends.
+type Removals []chan struct{}
+
+// Go calls remove in a new goroutine. The removal is pending from now until remove returns, which must
+// take a bounded time.
+func (s *Surplus) Go(key string, remove func()) {
+	done := make(chan struct{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending == nil {
+		s.pending = map[string]Removals{}
+	}
+	s.pending[key] = append(s.pending[key], done)
+	go func() { // exits when remove returns
+		defer s.end(key, done)
+		remove()
+	}()
+}
+
+func (s *Surplus) end(key string, done chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending[key] = slices.DeleteFunc(s.pending[key], func(c chan struct{}) bool { return c == done })
+	if len(s.pending[key]) == 0 {
+		delete(s.pending, key)
+	}
+	close(done)
+}
+
+// Pending returns the removals that are in progress. Later ones are not added, so they cannot prolong a wait.
+func (s *Surplus) Pending(key string) Removals {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.pending[key])
+}
+
+// Await returns when the removals have ended, limit has elapsed or ctx is done.
+func (r Removals) Await(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for _, done := range r {
+		_ = delay.UntilClosed(ctx, done)
+	}
+}
