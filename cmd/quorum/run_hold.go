@@ -364,7 +364,7 @@ func commandEnvironment(inherited []string, s *session, held lock, mode string, 
 }
 
 // environWithConfig returns the environment with the file of --config, for nested invocations of quorum.
-// This process keeps its own variable, because that file may inherit its stores from the default one.
+// This process keeps its own QUORUM_CONFIG, from which the file of --config may inherit its stores.
 func (r *runFlags) environWithConfig() []string {
 	path, err := filepath.Abs(r.stores.Config)
 	if err != nil || r.stores.Config == "" {

@@ -4,5 +4,6 @@
 //   - [Lines] decides which of a Locker's calls may contact the stores.
 //   - [Count] and [View] find clients that use another number of slots. Only this part affects safety.
 //   - [Waiter] decides whether a call waits in order.
-//   - [Surplus] tells a single attempt whether its own Locker may be in its way.
+//   - [Surplus] tracks the slots and queue entries that are still being released.
+//   - [Verification] saves a check of the count if one has passed recently.
 package semaphore

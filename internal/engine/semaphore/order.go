@@ -96,6 +96,12 @@ func (w Waiter) FoundWaiters() bool { return w.Ahead > w.Slots }
 // BriefWait returns a random duration of at most slotWait.
 func BriefWait() time.Duration { return slotWait/2 + rand.N(slotWait/2) }
 
+// BriefStay is BriefWait for a stay in all queues. It is longer, so that leaving and joining take a small part of it.
+func BriefStay(roundTrip time.Duration) time.Duration {
+	const stayRoundTrips = 30
+	return BriefWait() + stayRoundTrips*roundTrip
+}
+
 // Holds estimates how long slots are held. The zero value knows no hold. It is safe for concurrent use.
 type Holds struct{ mean atomic.Int64 }
 

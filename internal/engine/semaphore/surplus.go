@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Surplus tracks the slots and queue entries that a Locker's searches no longer need. A call does not wait
@@ -52,11 +50,29 @@ func (s *Surplus) Pending(key string) Removals {
 	return slices.Clone(s.pending[key])
 }
 
-// Await returns when the removals have ended, limit has elapsed or ctx is done.
-func (r Removals) Await(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+// Await waits until the removals have ended, limit has elapsed, ctx is done or abort is closed. It returns
+// what remains of limit, and whether a removal has outlasted it.
+func (r Removals) Await(ctx context.Context, limit time.Duration, abort <-chan struct{}) (left time.Duration, timedOut bool) {
+	end := time.Now().Add(limit)
 	for _, done := range r {
-		_ = delay.UntilClosed(ctx, done)
+		select {
+		case <-done:
+		case <-ctx.Done():
+		case <-abort:
+		case <-time.After(time.Until(end)):
+			if !hasEnded(done) {
+				return 0, true
+			}
+		}
+	}
+	return time.Until(end), false
+}
+
+func hasEnded(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
 	}
 }

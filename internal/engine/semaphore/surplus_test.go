@@ -23,9 +23,12 @@ func TestWaitForSurplusIsBounded(t *testing.T) {
 			s.Go("k", func() { time.Sleep(long) })
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			defer cancel()
-			earlier.Await(ctx, c.limit)
-			if took := time.Since(began); took != c.want {
-				t.Errorf("%s: waited for %v of virtual time, want %v", name, took, c.want)
+			left, timedOut := earlier.Await(ctx, c.limit, nil)
+			if timedOut != (c.want == c.limit) {
+				t.Errorf("%s: timedOut = %v", name, timedOut)
+			}
+			if took := time.Since(began); took != c.want || left != c.limit-took {
+				t.Errorf("%s: waited for %v of virtual time and returned %v, want a wait of %v", name, took, left, c.want)
 			}
 			time.Sleep(long)
 			synctest.Wait()

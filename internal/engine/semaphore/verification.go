@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-const verifiedFor = time.Second
+const verifiedFor = time.Second // how long a verification is recent
 
 // Verification remembers when a count lock last passed its check. The zero value is not recent. It is safe
 // for concurrent use.

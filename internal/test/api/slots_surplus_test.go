@@ -150,3 +150,33 @@ func TestTryAcquireDoesNotWaitForAWithdrawalFromAFailedMinority(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitForSurplusSlotsEndsWithCallLimitOrClose(t *testing.T) {
+	const n, callLimit, slack = 20, 500 * time.Millisecond, 50 * time.Millisecond
+	for _, closeAfter := range []time.Duration{time.Minute, 10 * time.Millisecond} {
+		for range 20 { // the order of a search is random
+			inBubble(t, 1, func(t *testing.T, b *bed) {
+				l, view := b.ownView(quorum.CallLimit(callLimit), quorum.InFlight(1))
+				view[0].Set(storetest.On(func(c storetest.Call) bool {
+					return c.Verb == storetest.VerbRelease && c.Request.Key != "pool#slots"
+				}, storetest.Hang()))
+				defer view[0].Set()
+				go must(t, l, "other").Release(t.Context()) // keeps the releases of surplus slots from being sent
+				synctest.Wait()
+				closing, cancel := context.WithTimeout(t.Context(), 2*closeAfter)
+				defer cancel()
+				defer time.AfterFunc(closeAfter, func() { _ = l.Close(closing) }).Stop()
+				for range n {
+					began := time.Now()
+					_, err := mustSlots(t, l, n).TryAcquire(t.Context())
+					if took := time.Since(began); errors.Is(err, quorum.ErrHeld) || took > min(callLimit, closeAfter)+slack {
+						t.Fatalf("TryAcquire = %v after %v of virtual time", err, took)
+					}
+					if err != nil {
+						return
+					}
+				}
+			})
+		}
+	}
+}
