@@ -113,7 +113,8 @@ func (g *Registry) Hurry(key string, stores core.Mask) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	stores &= g.pending(key, g.Mark()).Failed
+	p := g.pending(key, g.Mark())
+	stores &= p.Failed | p.Queued // nextToHurry skips the entries whose release has not failed
 	for i := range g.stores {
 		if s := &g.stores[i]; stores.Has(i) && len(s.urgent) < maxQueued && !g.closed {
 			s.urgent = append(s.urgent, key)

@@ -127,7 +127,7 @@ func TestTryAcquireGetsASlotWhoseQueueAnEarlierCallIsLeaving(t *testing.T) {
 			inBubble(t, stores, func(t *testing.T, b *bed) {
 				l, view := b.ownView()
 				for _, link := range view {
-					link.Set(storetest.On(releasesKey("pool#1"), storetest.Latency(10*time.Millisecond)))
+					link.Set(storetest.On(releasesKey("pool#1"), storetest.Latency(200*time.Millisecond)))
 				}
 				_ = b.abandonWait(mustSlots(t, l, n), n)[0].Release(t.Context())
 				fillSlots(t, mustSlots(t, l, n), 1)
@@ -166,15 +166,16 @@ func TestWaitForSurplusSlotsEndsWithCallLimitOrClose(t *testing.T) {
 				closing, cancel := context.WithTimeout(t.Context(), 2*closeAfter)
 				defer cancel()
 				defer time.AfterFunc(closeAfter, func() { _ = l.Close(closing) }).Stop()
-				for range n {
-					began := time.Now()
-					_, err := mustSlots(t, l, n).TryAcquire(t.Context())
-					if took := time.Since(began); errors.Is(err, quorum.ErrHeld) || took > min(callLimit, closeAfter)+slack {
-						t.Fatalf("TryAcquire = %v after %v of virtual time", err, took)
-					}
-					if err != nil {
-						return
-					}
+				// The deadline cuts off a longer wait, and also the wait for the release of the count lock.
+				ctx, stop := context.WithTimeout(t.Context(), min(callLimit, closeAfter)+slack)
+				defer stop()
+				var err error
+				for i := 0; i < n && err == nil; i++ {
+					_, err = mustSlots(t, l, n).TryAcquire(ctx)
+				}
+				closedInTime := errors.Is(err, quorum.ErrClosed) && ctx.Err() == nil
+				if err != nil && !errors.Is(err, quorum.ErrNoQuorum) && !closedInTime {
+					t.Errorf("with Close after %v: TryAcquire = %v", closeAfter, err)
 				}
 			})
 		}
