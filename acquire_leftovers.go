@@ -24,6 +24,9 @@ var errLeftovers = &specificError{
 // trackLeftovers reports the progress of the lease's release or rollback. orphaned means that no caller of
 // Release is waiting for it. The caller holds the driver's lock.
 func (l *Lease) trackLeftovers(orphaned bool) {
+	if l.settings.onWithdrawn != nil && l.machine.Quorum().ReleaseState().Decided {
+		l.settings.onWithdrawn()
+	}
 	votes := l.machine.Leftovers()
 	repeats := l.pending != nil && l.pending.retry == retryReleased
 	if ordinaryLoser := votes.Lost && votes.Failed == 0 && !repeats; ordinaryLoser && l.leftovers == nil {
@@ -51,30 +54,38 @@ func (l *Lease) handOverLeftovers() {
 	}
 }
 
-// rejection implements [leftovers.Rejections]. The caller holds the driver's lock.
-func (l *Lease) rejection(store int) leftovers.Rejection {
-	if refused := (*RefusedError)(nil); errors.As(l.d.Last(store).Err, &refused) {
-		return leftovers.Rejection{Counter: refused.Counter, NoHolder: refused.Label == ""}
+// forgetSupersededVotes passes on what the lease's rejections show about votes that the Locker must not
+// release. The caller holds the driver's lock.
+func (l *Lease) forgetSupersededVotes() {
+	registry := l.backend().leftovers
+	frozen := registry.Pending(l.Key(), registry.Mark()).Frozen
+	for i := range l.backend().set.members {
+		if !frozen.Has(i) {
+			continue
+		}
+		if refused := (*RefusedError)(nil); errors.As(l.d.Last(i).Err, &refused) {
+			registry.Supersede(l.Key(), i, refused.Counter)
+		}
 	}
-	return leftovers.Rejection{}
 }
 
-// singleAttemptBlockage returns the blockage of a lease that does not wait.
+// singleAttemptBlockage returns the blockage of a lease that does not wait. The acknowledgement of a
+// release can overtake the rejection, so the releases that were pending at the start count too.
 func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
 	p, registry := l.pending, l.backend().leftovers
-	registry.Supersede(l.Key(), l.rejection)
+	l.forgetSupersededVotes()
 	mark := p.mark
 	if !p.awaitedReleases {
 		mark = registry.Mark()
 	}
-	return leftovers.OfSingleAttempt(l.machine.Quorum(), l.backend().set.shape.Rule, l.rejection, p.atStart, registry.Pending(l.Key(), mark))
+	return leftovers.BlockedBy(l.machine.Quorum(), l.backend().set.shape.Rule, p.orphaned|registry.Pending(l.Key(), mark).All)
 }
 
 // noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes,
 // and then hurries their removal from every store that it may need. The caller holds the driver's lock.
 func (l *Lease) noteObstruction(now clock.Instant) {
+	l.forgetSupersededVotes()
 	b := l.backend()
-	b.leftovers.Supersede(l.Key(), l.rejection)
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
 	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
 	blocked := leftovers.BlockedBy(l.machine.Quorum(), b.set.shape.Rule, stuck)
@@ -125,7 +136,7 @@ func (a *acquisition) awaitReleases() bool {
 		limit = 0 // nothing will remove that vote
 	}
 	removed := b.leftovers.Await(a.ctx, leftovers.Wait{
-		Key: a.key, Mark: a.pending.mark, Stores: blocked.Own, Queued: blocked.Queued, Abort: a.locker.leases.Closing,
+		Key: a.key, Mark: a.pending.mark, Stores: blocked.Own, Abort: a.locker.leases.Closing,
 		Limit: limit - a.settings.clock.Now().Sub(a.blockedAt),
 		Enough: func(pending core.Mask) bool {
 			remaining = blocked.Own & pending

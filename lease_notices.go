@@ -40,9 +40,6 @@ func (l *Lease) applyNotices(now clock.Instant, notices []core.Notice) func() {
 	done := successor == nil && l.machine.Done()
 	if successor == nil && l.machine.Stage() > core.StageHeld {
 		l.trackLeftovers(l.release == nil || l.release.completed())
-		if l.settings.onEnded != nil {
-			l.settings.onEnded()
-		}
 	}
 	if !applied && !done && l.deferred == nil {
 		return nil

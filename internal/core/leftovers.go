@@ -8,8 +8,7 @@ type Leftovers struct {
 	Key    string
 	TTL    time.Duration // the longest that a store may have granted
 	Token  int64         // of the votes, if the lease was held
-	Stores Mask          // the stores that may still have a vote or a queue entry
-	Queued Mask          // those of them that have no vote
+	Stores Mask          // the stores that may still have a vote
 	Failed Mask          // those of them in which the release has failed or timed out
 	Lost   bool          // the votes belong to an attempt that has lost to another owner
 
@@ -33,13 +32,10 @@ func (l *Lease) Leftovers() Leftovers {
 	for i := range q.members {
 		m := &q.members[i]
 		rejected := rollsBack && m.outcome == Contended && m.vote != pending && !q.cfg.Composite
-		if (rejected && l.queue == nil) || m.releaseResponded || !m.mayHold() {
+		if rejected || m.releaseResponded || !m.mayHold() {
 			continue
 		}
 		left.Stores = left.Stores.With(i)
-		if rejected {
-			left.Queued = left.Queued.With(i)
-		}
 		if m.releaseFailed {
 			left.Failed = left.Failed.With(i)
 		}
@@ -53,9 +49,7 @@ func (l *Lease) Leftovers() Leftovers {
 func (l *Lease) LeftoversBlock() bool {
 	q := &l.q
 	working := q.membersWhere(func(m *member) bool { return !m.outcome.failed() && m.outcome != Quarantined }) &^ q.unhealthy
-	left := l.Leftovers()
-	votes := left.Stores &^ left.Queued
-	return votes != 0 && !q.cfg.Rule.Met(working&^votes)
+	return !q.cfg.Rule.Met(working &^ l.Leftovers().Stores)
 }
 
 // Request returns the release that removes the votes.

@@ -7,20 +7,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// Rejection is what a store has said about a key when it rejected an attempt.
-type Rejection struct {
-	Counter  int64
-	NoHolder bool // it named no holder, so its queue may be the cause
-}
-
-// Rejections returns a lease's latest rejection by a store, or the zero value.
-type Rejections func(store int) Rejection
-
 // Blockage describes a rejection that the Locker's own votes may have caused.
 type Blockage struct {
 	Own    core.Mask // the rejecting stores that may have had such a vote; empty if the rejection has another cause
 	Usable core.Mask // the stores that may grant a vote once those are removed
-	Queued core.Mask // the stores whose rejection one of the Locker's queue entries can explain
 }
 
 // BlockedBy returns the Blockage of a rejected lease, given the stores that may have had leftover votes.
@@ -32,20 +22,6 @@ func BlockedBy(q *core.Quorum, rule *core.Rule, stores core.Mask) Blockage {
 	if b.Own == 0 || !rule.Met(b.Usable) {
 		return Blockage{}
 	}
-	return b
-}
-
-// OfSingleAttempt returns the Blockage of a rejected lease that does not wait, given the pending releases at
-// its start and now. The former count too, because an acknowledgement can overtake the rejection.
-func OfSingleAttempt(q *core.Quorum, rule *core.Rule, rejection Rejections, atStart, now Pending) Blockage {
-	queued := atStart.Queued | now.Queued
-	for i := range rule.N() {
-		if queued.Has(i) && !rejection(i).NoHolder {
-			queued = queued.Without(i)
-		}
-	}
-	b := BlockedBy(q, rule, atStart.Orphaned|now.All|queued)
-	b.Queued = queued
 	return b
 }
 

@@ -3,8 +3,7 @@
 //
 // A lease reports its release to a [Registry], and retries it until ReleaseLimit. The Registry then
 // takes over until the votes have expired. A store rejects other attempts on the key in the meantime,
-// so an attempt asks the Registry whether it may have met such a vote, and waits for its removal. The
-// same applies to the queue entries of a waiter that has given up, which the stores skip after one turn.
+// so an attempt asks the Registry whether it may have met such a vote, and waits for its removal.
 //
 // No operation scans the releases of other keys.
 package leftovers
@@ -100,7 +99,6 @@ func (g *Registry) Update(r *Release, votes core.Leftovers, orphaned bool) *Rele
 	}
 	g.remove(r, r.votes.Stores&^votes.Stores)
 	r.votes.Failed |= votes.Failed
-	r.votes.Queued = votes.Queued
 	r.hadFailed = r.hadFailed || votes.Failed != 0
 	r.orphaned = r.orphaned || orphaned
 	if votes.Stores != 0 {
@@ -178,13 +176,12 @@ func (g *Registry) unlink(r *Release, i int) {
 }
 
 // Pending lists the stores that have not acknowledged some release of a key. Each store is classified
-// by its oldest such release of a vote.
+// by its oldest such release.
 type Pending struct {
 	All      core.Mask
 	Orphaned core.Mask // see [Registry.Update]
 	Failed   core.Mask // the release has failed or timed out there
 	Frozen   core.Mask // see [Registry.Freeze]
-	Queued   core.Mask // the oldest release concerns only a queue entry; the other fields ignore such releases
 }
 
 // Pending returns the state of the releases of key up to mark.
@@ -199,11 +196,7 @@ func (g *Registry) Pending(key string, mark Mark) Pending {
 
 func (g *Registry) pending(key string, mark Mark) (p Pending) {
 	for i := range g.stores {
-		oldest := g.stores[i].oldest[key]
-		if oldest != nil && oldest.mark <= mark && oldest.votes.Queued.Has(i) {
-			p.Queued = p.Queued.With(i)
-		}
-		r := oldest.firstVote(i)
+		r := g.stores[i].oldest[key]
 		if r == nil || r.mark > mark {
 			continue
 		}
@@ -221,16 +214,6 @@ func (g *Registry) pending(key string, mark Mark) (p Pending) {
 	return p
 }
 
-// firstVote returns the first release in the ring of r that may have a vote in store i, or nil. r may be nil.
-func (r *Release) firstVote(i int) *Release {
-	for first := r; r != nil && r.votes.Queued.Has(i); r = r.links[i].next {
-		if r.links[i].next == first {
-			return nil
-		}
-	}
-	return r
-}
-
 // hurriesPerWait is how often Await repeats a release that keeps failing.
 const hurriesPerWait = 4
 
@@ -239,7 +222,6 @@ type Wait struct {
 	Key    string
 	Mark   Mark
 	Stores core.Mask                    // in which to hurry them
-	Queued core.Mask                    // in which queue entries count too
 	Enough func(pending core.Mask) bool // reports whether the attempt can proceed
 	Limit  time.Duration
 	Abort  <-chan struct{}
@@ -253,7 +235,7 @@ func (g *Registry) Await(ctx context.Context, w Wait) bool {
 	defer again.Stop()
 	g.Hurry(w.Key, w.Stores)
 	for {
-		pending, changed := g.watch(&w)
+		pending, changed := g.watch(w.Key, w.Mark)
 		if w.Enough(pending) {
 			return true
 		}
@@ -270,11 +252,10 @@ func (g *Registry) Await(ctx context.Context, w Wait) bool {
 }
 
 // watch returns the pending stores, and a channel that is closed when they may have changed. It takes mu.
-func (g *Registry) watch(w *Wait) (core.Mask, <-chan struct{}) {
+func (g *Registry) watch(key string, mark Mark) (core.Mask, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	key, p := w.Key, g.pending(w.Key, w.Mark)
-	pending := p.All | p.Queued&w.Queued
+	pending := g.pending(key, mark).All
 	if pending != 0 && g.changed[key] == nil {
 		if g.changed == nil {
 			g.changed = map[string]chan struct{}{}

@@ -113,8 +113,7 @@ func (g *Registry) Hurry(key string, stores core.Mask) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	p := g.pending(key, g.Mark())
-	stores &= p.Failed | p.Queued // nextToHurry skips the entries whose release has not failed
+	stores &= g.pending(key, g.Mark()).Failed
 	for i := range g.stores {
 		if s := &g.stores[i]; stores.Has(i) && len(s.urgent) < maxQueued && !g.closed {
 			s.urgent = append(s.urgent, key)

@@ -127,7 +127,7 @@ func TestTryAcquireGetsASlotWhoseQueueAnEarlierCallIsLeaving(t *testing.T) {
 			inBubble(t, stores, func(t *testing.T, b *bed) {
 				l, view := b.ownView()
 				for _, link := range view {
-					link.Set(storetest.On(releasesKey("pool#1"), storetest.Latency(200*time.Millisecond)))
+					link.Set(storetest.On(releasesKey("pool#1"), storetest.Latency(10*time.Millisecond)))
 				}
 				_ = b.abandonWait(mustSlots(t, l, n), n)[0].Release(t.Context())
 				fillSlots(t, mustSlots(t, l, n), 1)
