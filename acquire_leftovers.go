@@ -21,8 +21,8 @@ var errLeftovers = &specificError{
 	"the stores have not acknowledged this client's release of its earlier votes; try again", ErrNoQuorum,
 }
 
-// trackLeftovers reports the progress of the lease's release or rollback. orphaned means that no caller of
-// Release is waiting for it. The caller holds the driver's lock.
+// trackLeftovers reports the progress of the lease's release or rollback, also to its step. orphaned means that
+// no caller of Release is waiting for it. The caller holds the driver's lock.
 func (l *Lease) trackLeftovers(orphaned bool) {
 	if l.settings.onWithdrawn != nil && l.machine.Quorum().ReleaseState().Decided {
 		l.settings.onWithdrawn()
@@ -54,26 +54,19 @@ func (l *Lease) handOverLeftovers() {
 	}
 }
 
-// forgetSupersededVotes passes on what the lease's rejections show about votes that the Locker must not
-// release. The caller holds the driver's lock.
-func (l *Lease) forgetSupersededVotes() {
-	registry := l.backend().leftovers
-	frozen := registry.Pending(l.Key(), registry.Mark()).Frozen
-	for i := range l.backend().set.members {
-		if !frozen.Has(i) {
-			continue
-		}
-		if refused := (*RefusedError)(nil); errors.As(l.d.Last(i).Err, &refused) {
-			registry.Supersede(l.Key(), i, refused.Counter)
-		}
+// rejectedCounter returns the counter in a store's latest rejection, or 0. The caller holds the driver's lock.
+func (l *Lease) rejectedCounter(store int) int64 {
+	if refused := (*RefusedError)(nil); errors.As(l.d.Last(store).Err, &refused) {
+		return refused.Counter
 	}
+	return 0
 }
 
 // singleAttemptBlockage returns the blockage of a lease that does not wait. The acknowledgement of a
 // release can overtake the rejection, so the releases that were pending at the start count too.
 func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
 	p, registry := l.pending, l.backend().leftovers
-	l.forgetSupersededVotes()
+	registry.Supersede(l.Key(), l.rejectedCounter)
 	mark := p.mark
 	if !p.awaitedReleases {
 		mark = registry.Mark()
@@ -81,11 +74,11 @@ func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
 	return leftovers.BlockedBy(l.machine.Quorum(), l.backend().set.shape.Rule, p.orphaned|registry.Pending(l.Key(), mark).All)
 }
 
-// noteObstruction records whether the latest rejections of a waiter are due to the Locker's own votes,
-// and then hurries their removal from every store that it may need. The caller holds the driver's lock.
+// noteObstruction records whether the Locker's own votes would block a waiter even without other owners,
+// and hurries their removal from every store that it may need. The caller holds the driver's lock.
 func (l *Lease) noteObstruction(now clock.Instant) {
-	l.forgetSupersededVotes()
 	b := l.backend()
+	b.leftovers.Supersede(l.Key(), l.rejectedCounter)
 	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
 	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
 	blocked := leftovers.BlockedBy(l.machine.Quorum(), b.set.shape.Rule, stuck)
@@ -93,7 +86,9 @@ func (l *Lease) noteObstruction(now clock.Instant) {
 		return
 	}
 	b.leftovers.Hurry(l.Key(), blocked.Usable)
-	l.pending.obstruction = blocked.Obstruction(now, l.machine.Quorum(), failed)
+	if working := blocked.Usable | l.machine.Quorum().Contended(); !b.set.shape.Rule.Met(working &^ stuck) {
+		l.pending.obstruction = blocked.Obstruction(now, l.machine.Quorum(), failed)
+	}
 }
 
 // finalObstruction returns the latest obstruction of a wait that has ended.

@@ -31,8 +31,18 @@ func (g *Registry) Freeze(r *Release) {
 	g.remember(r, r.votes.TTL)
 }
 
-// Supersede forgets the frozen votes of key in a store whose counter shows that it has admitted a later holder.
-func (g *Registry) Supersede(key string, store int, counter int64) {
+// Supersede forgets the frozen votes of key in the stores whose counter shows that they have admitted a later holder.
+func (g *Registry) Supersede(key string, counter func(store int) int64) {
+	frozen := g.Pending(key, g.Mark()).Frozen
+	for i := range g.stores {
+		if frozen.Has(i) {
+			g.supersede(key, i, counter(i))
+		}
+	}
+}
+
+// supersede is Supersede for one store. It takes mu.
+func (g *Registry) supersede(key string, store int, counter int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	oldest := g.stores[store].oldest

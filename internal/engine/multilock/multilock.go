@@ -2,7 +2,9 @@
 package multilock
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -17,6 +19,7 @@ type Acquirer[L any] struct {
 	Release func(ctx context.Context, leases ...*L)
 	Add     func(leases ...*L) // receives the leases that are kept
 	NoWait  bool               // Wait makes a single attempt too
+	Final   error              // with NoWait, an error of Try that rules out a second attempt; may be nil
 }
 
 // Acquire acquires the locks on sorted keys and passes them to Add in order.
@@ -38,8 +41,11 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 			return nil
 		}
 		began := time.Now()
-		leases := a.tryAll(ctx, keys[:min(batch, len(keys))])
+		leases, errs := a.tryAll(ctx, keys[:min(batch, len(keys))])
 		a.Add(leases...)
+		if a.NoWait && slices.ContainsFunc(errs, a.isFinal) {
+			return cmp.Or(errs...)
+		}
 		keys = keys[len(leases):]
 		if len(keys) == 0 {
 			return nil
@@ -53,13 +59,16 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 	}
 }
 
+func (a Acquirer[L]) isFinal(err error) bool { return err != nil && errors.Is(err, a.Final) }
+
 // tryAll makes one attempt for each key, concurrently. It returns the leases before the first key
-// that failed and releases the rest.
-func (a Acquirer[L]) tryAll(ctx context.Context, keys []string) []*L {
-	leases := make([]*L, len(keys))
+// that failed and releases the rest. It also returns the error of each key.
+func (a Acquirer[L]) tryAll(ctx context.Context, keys []string) ([]*L, []error) {
+	leases, errs := make([]*L, len(keys)), make([]error, len(keys))
 	fanout.Parallel(len(keys), func(i int) bool {
 		lease, err := a.Try(ctx, keys[i])
 		if err != nil {
+			errs[i] = err
 			return false
 		}
 		leases[i] = lease
@@ -67,8 +76,8 @@ func (a Acquirer[L]) tryAll(ctx context.Context, keys []string) []*L {
 	})
 	missed := slices.Index(leases, nil)
 	if missed < 0 {
-		return leases
+		return leases, nil
 	}
 	a.Release(ctx, slices.DeleteFunc(leases[missed:], func(l *L) bool { return l == nil })...)
-	return leases[:missed]
+	return leases[:missed], errs
 }

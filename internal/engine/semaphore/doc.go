@@ -5,5 +5,5 @@
 //   - [Count] and [View] find clients that use another number of slots. Only this part affects safety.
 //   - [Waiter] decides whether a call waits in order.
 //   - [Surplus] tracks the slots and queue entries that are still being released.
-//   - [Verification] saves a check of the count if one has passed recently.
+//   - [Verification] lets a call skip a check of the count if one has passed recently.
 package semaphore

@@ -130,3 +130,45 @@ func TestLeftoverVotesDoNotProlongWait(t *testing.T) {
 		})
 	}
 }
+
+func TestSingleAttemptForManyKeysWaitsOnlyOnceForLeftoverVotes(t *testing.T) {
+	const callLimit = time.Second
+	for held, want := range map[string]error{"unrelated": quorum.ErrNoQuorum, "b": quorum.ErrHeld} {
+		synctest.Test(t, func(t *testing.T) {
+			servers := storetest.Servers(1)
+			p := newLinkedProcess(t, servers, quorum.CallLimit(callLimit))
+			must(t, newLinkedProcess(t, servers).Locker, held)
+			p.set(storetest.On(releasesKey("k"), storetest.Fail(nil)), shortRoundTrip())
+			defer p.set()
+			_ = must(t, p.Locker, "k").Release(t.Context()) // it fails
+			begin := time.Now()
+			_, err := p.AcquireAll(t.Context(), []string{"a", "b", "k", "z"}, quorum.Wait(0))
+			if took := time.Since(begin); !errors.Is(err, want) || took > callLimit+callLimit/10 {
+				t.Errorf("AcquireAll = %v after %v of virtual time, want %v", err, took, want)
+			}
+			for _, key := range []string{"a", "z"} {
+				if _, err := p.TryAcquire(t.Context(), key); err != nil {
+					t.Errorf("the failed call has kept a key: %v", err)
+				}
+			}
+		})
+	}
+}
+
+// During a handover, another owner can have one store while the next is free.
+func TestLeftoverVoteInAMinorityDoesNotTurnAContendedWaitIntoAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := storetest.Servers(3)
+		p, other := newLinkedProcess(t, servers), newLinkedProcess(t, servers)
+		for i, client := range []*linkedProcess{p, other} {
+			lease := must(t, client.Locker, "k")
+			time.Sleep(time.Second) // until every free store has a vote
+			client.links[i].Set(storetest.On(releasesKey("k"), storetest.Fail(nil)))
+			defer client.set()
+			_ = lease.Release(t.Context()) // store i keeps its vote
+		}
+		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(300*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("Acquire = %v, want ErrHeld", err)
+		}
+	})
+}
