@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270101235043-f018712a1fd1
+	github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
 )
 
 require (

@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270101235043-f018712a1fd1
+require github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
 
 require github.com/go-sql-driver/mysql v1.11.0
 

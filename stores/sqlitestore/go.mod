@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270101235043-f018712a1fd1
+	github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
 	modernc.org/sqlite v1.62.0
 )
 
