@@ -28,7 +28,7 @@ type Config struct {
 }
 
 // Registry holds the unacknowledged releases of one set of stores. Its methods, except for Await, do
-// not block or call out, so the caller may hold the lock of a driver.
+// not block and call only the functions that are passed to them, so the caller may hold the lock of a driver.
 type Registry struct {
 	config Config
 	latest atomic.Uint64 // the Mark of the newest release; written under mu

@@ -293,8 +293,7 @@ func TestVotesOnSuccessAndFailure(t *testing.T) {
 func TestTryAcquireAfterOwnRelease(t *testing.T) {
 	inBubble(t, 5, func(t *testing.T, b *bed) {
 		l := b.locker()
-		slow := storetest.On(func(c storetest.Call) bool { return c.Verb == storetest.VerbRelease && c.Request.Key == "job" },
-			storetest.Latency(300*time.Millisecond))
+		slow := storetest.On(releasesKey("job"), storetest.Latency(300*time.Millisecond))
 		usual := storetest.Always(storetest.Latency(time.Millisecond))
 		for _, sp := range b.spoil {
 			sp.Set(usual)

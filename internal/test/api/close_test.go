@@ -60,9 +60,7 @@ func TestFailingReleaseDoesNotBlockOthers(t *testing.T) {
 		}
 		b.settle()
 		for _, sp := range b.spoil {
-			sp.Set(storetest.On(func(c storetest.Call) bool {
-				return c.Verb == storetest.VerbRelease && c.Request.Key == "lock 3"
-			}, storetest.Fail(errDown)))
+			sp.Set(storetest.On(releasesKey("lock 3"), storetest.Fail(errDown)))
 		}
 		err := l.Close(t.Context())
 		if err == nil || !strings.Contains(err.Error(), `"lock 3"`) || strings.Contains(err.Error(), `"lock 4"`) || !errors.Is(err, errDown) {
