@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
+	github.com/quorumlock/quorum v0.0.0-20270102063836-abc300d33a6b
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
+	github.com/quorumlock/quorum v0.0.0-20270102063836-abc300d33a6b
 )
 
 require (

@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270102055304-8d16a63be52e
+require github.com/quorumlock/quorum v0.0.0-20270102063836-abc300d33a6b
 
 require github.com/go-sql-driver/mysql v1.11.0
 
