@@ -16,8 +16,11 @@ type Blockage struct {
 // BlockedBy returns the Blockage of a rejected lease, given the stores that may have had leftover votes.
 func BlockedBy(q *core.Quorum, rule *core.Rule, stores core.Mask) Blockage {
 	b := Blockage{Own: q.Contended() & stores, Usable: q.Unrefused() | q.Contended()&stores}
-	if otherHolder := q.Contended() != b.Own; otherHolder { // it probably has the stores that have not responded
-		b.Usable &= stores | ^q.Unheard()
+	if otherHolder := q.Contended() != b.Own; otherHolder {
+		// It probably has the stores that have not responded, unless they have a leftover vote. A hung
+		// store always seems to have one, but will not grant another.
+		mayBecomeFree := stores &^ q.Unhealthy()
+		b.Usable &= mayBecomeFree | ^q.Unheard()
 	}
 	if b.Own == 0 || !rule.Met(b.Usable) {
 		return Blockage{}

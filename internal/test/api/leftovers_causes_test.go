@@ -113,3 +113,35 @@ func TestStaleVoteOfAnotherClientInOneStoreIsNotAHolder(t *testing.T) {
 		})
 	}
 }
+
+// A hung store never acknowledges a rollback, so it always seems to have a leftover vote.
+func TestSingleAttemptAwaitsNoRollbackThatWouldHelpOnlyWithAHungStore(t *testing.T) {
+	for hung := range 3 {
+		for _, late := range []int{(hung + 1) % 3, (hung + 2) % 3} {
+			synctest.Test(t, func(t *testing.T) {
+				servers := storetest.Servers(3)
+				p := newLinkedProcess(t, servers)
+				defer p.set()
+				must(t, newLinkedProcess(t, servers).Locker, "k")
+				time.Sleep(time.Second) // until every store has a vote
+				p.set(shortRoundTrip())
+				p.links[hung].Set(storetest.Always(storetest.Hang()))
+				_, _ = p.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce)) // reaches the hung store
+				time.Sleep(2 * time.Second)
+
+				const delay = 500 * time.Millisecond
+				p.links[late].Set(storetest.Always(storetest.LateReply(delay)))
+				ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+				defer cancel()
+				_, _ = p.TryAcquire(ctx, "k") // its rollback waits for the late reply
+				p.links[late].Set(shortRoundTrip())
+
+				begin := time.Now()
+				_, err := p.TryAcquire(t.Context(), "k")
+				if took := time.Since(begin); !errors.Is(err, quorum.ErrHeld) || took > delay/2 {
+					t.Errorf("store %d hangs and %d is late: TryAcquire = %v after %v of virtual time", hung, late, err, took)
+				}
+			})
+		}
+	}
+}
