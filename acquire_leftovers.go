@@ -21,8 +21,8 @@ var errLeftovers = &specificError{
 	"the stores have not acknowledged this client's release of its earlier votes; try again", ErrNoQuorum,
 }
 
-// trackLeftovers reports the progress of the lease's release or rollback, also to its step. orphaned means that
-// no caller of Release is waiting for it. The caller holds the driver's lock.
+// trackLeftovers reports the progress of the lease's release or rollback to the registry and to onWithdrawn.
+// orphaned means that no caller of Release is waiting for it. The caller holds the driver's lock.
 func (l *Lease) trackLeftovers(orphaned bool) {
 	if l.settings.onWithdrawn != nil && l.machine.Quorum().ReleaseState().Decided {
 		l.settings.onWithdrawn()
@@ -62,33 +62,23 @@ func (l *Lease) rejectedCounter(store int) int64 {
 	return 0
 }
 
-// singleAttemptBlockage returns the blockage of a lease that does not wait. The acknowledgement of a
-// release can overtake the rejection, so the releases that were pending at the start count too.
-func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
-	p, registry := l.pending, l.backend().leftovers
-	registry.Supersede(l.Key(), l.rejectedCounter)
-	mark := p.mark
-	if !p.awaitedReleases {
-		mark = registry.Mark()
-	}
-	return leftovers.BlockedBy(l.machine.Quorum(), l.backend().set.shape.Rule, p.orphaned|registry.Pending(l.Key(), mark).All)
+func (l *Lease) asRejected() leftovers.Rejected {
+	return leftovers.Rejected{Key: l.Key(), Mark: l.pending.mark, Quorum: l.machine.Quorum(), Rule: l.backend().set.shape.Rule}
 }
 
-// noteObstruction records whether the Locker's own votes would block a waiter even without other owners,
-// and hurries their removal from every store that it may need. The caller holds the driver's lock.
+// singleAttemptBlockage returns the blockage of a lease that does not wait.
+func (l *Lease) singleAttemptBlockage() leftovers.Blockage {
+	rejected, registry := l.asRejected(), l.backend().leftovers
+	if !l.pending.awaitedReleases {
+		rejected.Mark = registry.Mark()
+	}
+	return registry.Blockage(rejected, l.rejectedCounter, l.pending.atStart)
+}
+
+// noteObstruction records a waiter's obstruction, if any, and hurries its removal. The caller holds the driver's lock.
 func (l *Lease) noteObstruction(now clock.Instant) {
-	b := l.backend()
-	b.leftovers.Supersede(l.Key(), l.rejectedCounter)
-	failed := b.leftovers.Pending(l.Key(), b.leftovers.Mark()).Failed
-	stuck := failed | b.leftovers.Pending(l.Key(), l.pending.mark).Orphaned
-	blocked := leftovers.BlockedBy(l.machine.Quorum(), b.set.shape.Rule, stuck)
-	if blocked.Own == 0 || b.set.shape.Rule.Met(blocked.Usable&^stuck) {
-		return
-	}
-	b.leftovers.Hurry(l.Key(), blocked.Usable)
-	if working := blocked.Usable | l.machine.Quorum().Contended(); !b.set.shape.Rule.Met(working &^ stuck) {
-		l.pending.obstruction = blocked.Obstruction(now, l.machine.Quorum(), failed)
-	}
+	latest := l.backend().leftovers.Obstruction(now, l.asRejected(), l.rejectedCounter)
+	l.pending.obstruction = cmp.Or(latest, l.pending.obstruction)
 }
 
 // finalObstruction returns the latest obstruction of a wait that has ended.
@@ -139,6 +129,9 @@ func (a *acquisition) awaitReleases() bool {
 		},
 	})
 	if removed {
+		if a.settings.onUnblocked != nil {
+			a.settings.onUnblocked()
+		}
 		a.pending.blocked.Own = remaining
 		return true
 	}

@@ -65,7 +65,8 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 	defer stop()
 	defer context.AfterFunc(g.ctx, stop)() // ends immediately
 	wait, try := c.step(), c.step()
-	try.wait = 0
+	var attempts multilock.Stopwatch
+	try.wait, try.onUnblocked = 0, attempts.Restart
 	if wait.wait != 0 {
 		try.leftoverWait = time.Millisecond // a wait follows if the attempt fails
 	}
@@ -83,7 +84,7 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 			return lease, f.err()
 		},
 		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
-		Add:     g.add, NoWait: wait.wait == 0, Final: errLeftovers,
+		Add:     g.add, NoWait: wait.wait == 0, Final: errLeftovers, Attempts: &attempts,
 	}.Acquire(waiting, keys)
 	if err == nil {
 		c.refresh(waiting, g.leases...)

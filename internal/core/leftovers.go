@@ -11,11 +11,27 @@ type Leftovers struct {
 	Stores Mask          // the stores that may still have a vote
 	Failed Mask          // those of them in which the release has failed or timed out
 	Lost   bool          // the votes belong to an attempt that has lost to another owner
+	Grant  Grant         // of a rollback
 
 	entomb bool
 	mode   Mode
 	owner  Owner
 	cfg    *Config
+}
+
+// Grant describes the exclusive votes that an attempt is known to have received with its highest token.
+type Grant struct {
+	Token  int64
+	Stores Mask
+}
+
+// Add merges other votes of the same attempt into g.
+func (g *Grant) Add(other Grant) {
+	if other.Token > g.Token {
+		*g = other
+	} else if other.Token == g.Token && g.Token != 0 {
+		g.Stores |= other.Stores
+	}
 }
 
 // Leftovers returns the zero value unless the lease has begun its final release or rollback. It can
@@ -38,6 +54,9 @@ func (l *Lease) Leftovers() Leftovers {
 		left.Stores = left.Stores.With(i)
 		if m.releaseFailed {
 			left.Failed = left.Failed.With(i)
+		}
+		if rollsBack && q.mode == Exclusive && m.inFlight != nil {
+			left.Grant.Add(Grant{max(m.token, m.staleToken), Mask(0).With(i)})
 		}
 		acquiring := m.busy && m.call.verb == Acquire
 		left.entomb = left.entomb || acquiring || m.mayArriveLate || q.cfg.Doubles.Has(i)

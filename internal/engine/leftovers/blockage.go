@@ -13,16 +13,49 @@ type Blockage struct {
 	Usable core.Mask // the stores that may grant a vote once those are removed
 }
 
-// BlockedBy returns the Blockage of a rejected lease, given the stores that may have had leftover votes.
-func BlockedBy(q *core.Quorum, rule *core.Rule, stores core.Mask) Blockage {
+// Rejected is a lease that stores have rejected.
+type Rejected struct {
+	Key    string
+	Mark   Mark // selects the releases that precede it
+	Quorum *core.Quorum
+	Rule   *core.Rule
+}
+
+// Counters returns the counter in a store's latest rejection of a lease, or 0 if there is none.
+type Counters func(store int) int64
+
+// AtStart describes the releases that were pending when a single attempt began. They matter because the
+// acknowledgement of a release can overtake the rejection that it has caused.
+type AtStart struct {
+	orphaned core.Mask
+	failed   core.Mask // also before the earlier attempts of the same call
+}
+
+// Note records the start of an attempt.
+func (s *AtStart) Note(p Pending) { s.orphaned, s.failed = p.Orphaned, s.failed|p.Failed }
+
+// Blockage returns the blockage of a lease that does not wait.
+func (g *Registry) Blockage(l Rejected, counter Counters, atStart AtStart) Blockage {
+	g.supersede(l.Key, counter)
+	p := g.Pending(l.Key, l.Mark)
+	return l.blockedBy(atStart.orphaned|p.All, atStart.failed|p.Failed)
+}
+
+// blockedBy returns the Blockage, given the stores that may have had leftover votes and those in
+// which a release has failed.
+func (l Rejected) blockedBy(stores, failed core.Mask) Blockage {
+	q := l.Quorum
 	b := Blockage{Own: q.Contended() & stores, Usable: q.Unrefused() | q.Contended()&stores}
-	if otherHolder := q.Contended() != b.Own; otherHolder {
-		// It probably has the stores that have not responded, unless they have a leftover vote. A hung
-		// store always seems to have one, but will not grant another.
-		mayBecomeFree := stores &^ q.Unhealthy()
+	if otherOwner := q.Contended() != b.Own; otherOwner {
+		// That owner probably has the stores that have not responded, unless they have a leftover vote. A
+		// store that is down always seems to have such a vote, so it counts only if an outage has just ended.
+		mayBecomeFree := stores | failed
+		if outageEnded := b.Own&failed != 0; !outageEnded {
+			mayBecomeFree &^= failed & q.Unhealthy()
+		}
 		b.Usable &= mayBecomeFree | ^q.Unheard()
 	}
-	if b.Own == 0 || !rule.Met(b.Usable) {
+	if b.Own == 0 || !l.Rule.Met(b.Usable) {
 		return Blockage{}
 	}
 	return b
@@ -38,8 +71,49 @@ type Obstruction struct {
 // removalRoundTrips covers a repeated release, a poll of the queue, an attempt and its confirmation.
 const removalRoundTrips, removalSlack = 4, 10 * time.Millisecond
 
-// Obstruction returns the obstruction that b is for a waiter. failed has the stores whose release has failed.
-func (b Blockage) Obstruction(now clock.Instant, q *core.Quorum, failed core.Mask) Obstruction {
+// Obstruction returns the zero value unless the Locker's own votes would block a waiter even without other
+// owners. It also hurries their removal from every store that the waiter may need.
+func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) Obstruction {
+	g.supersede(l.Key, counter)
+	failed := g.Pending(l.Key, g.Mark()).Failed
+	orphaned := g.Pending(l.Key, l.Mark).Orphaned
+	stuck := failed | orphaned | g.metRollback(l, orphaned&^failed, counter)
+	b := l.blockedBy(stuck, failed)
+	if b.Own == 0 || l.Rule.Met(b.Usable&^stuck) {
+		return Obstruction{}
+	}
+	g.Hurry(l.Key, b.Usable)
+	if working := b.Usable | l.Quorum.Contended(); l.Rule.Met(working &^ stuck) {
+		return Obstruction{}
+	}
+	return b.obstruction(now, l.Quorum, failed)
+}
+
+// metRollback returns the stores whose rejection shows the token of a rollback that is still pending in
+// a rejecting store. Some of them may have acknowledged it since. It takes mu.
+func (g *Registry) metRollback(l Rejected, pending core.Mask, counter Counters) (stores core.Mask) {
+	rejecting := l.Quorum.Contended()
+	if pending&rejecting == 0 {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var grant core.Grant
+	for i := range g.stores {
+		if r := g.stores[i].oldest[l.Key]; r != nil && r.mark <= l.Mark && (pending & rejecting).Has(i) {
+			grant.Add(r.votes.Grant)
+		}
+	}
+	for i := range g.stores {
+		if (grant.Stores & rejecting).Has(i) && counter(i) == grant.Token {
+			stores = stores.With(i)
+		}
+	}
+	return stores
+}
+
+// obstruction returns the Obstruction that b is for a waiter. failed has the stores whose release has failed.
+func (b Blockage) obstruction(now clock.Instant, q *core.Quorum, failed core.Mask) Obstruction {
 	var roundTrip time.Duration
 	for i := range core.MaxMembers {
 		if b.Own.Has(i) {

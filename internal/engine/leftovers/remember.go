@@ -23,7 +23,7 @@ func (g *Registry) Remember(r *Release) {
 }
 
 // Freeze keeps a release that must not be repeated. No acknowledgement will show when its votes end, so
-// it is kept for only one TTL, or until [Registry.Supersede].
+// it is kept for only one TTL, or until a rejection shows a later holder.
 func (g *Registry) Freeze(r *Release) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -31,18 +31,19 @@ func (g *Registry) Freeze(r *Release) {
 	g.remember(r, r.votes.TTL)
 }
 
-// Supersede forgets the frozen votes of key in the stores whose counter shows that they have admitted a later holder.
-func (g *Registry) Supersede(key string, counter func(store int) int64) {
+// supersede forgets the frozen votes of key in the stores whose counter shows that they have admitted a later holder.
+// It takes mu.
+func (g *Registry) supersede(key string, counter Counters) {
 	frozen := g.Pending(key, g.Mark()).Frozen
 	for i := range g.stores {
 		if frozen.Has(i) {
-			g.supersede(key, i, counter(i))
+			g.supersedeIn(key, i, counter(i))
 		}
 	}
 }
 
-// supersede is Supersede for one store. It takes mu.
-func (g *Registry) supersede(key string, store int, counter int64) {
+// supersedeIn is supersede for one store. It takes mu.
+func (g *Registry) supersedeIn(key string, store int, counter int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	oldest := g.stores[store].oldest

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
@@ -19,8 +20,23 @@ type Acquirer[L any] struct {
 	Release func(ctx context.Context, leases ...*L)
 	Add     func(leases ...*L) // receives the leases that are kept
 	NoWait  bool               // Wait makes a single attempt too
-	Final   error              // with NoWait, an error of Try that rules out a second attempt; may be nil
+	Final   error              // with NoWait, an error of Try after which Acquire returns that of the first failed key; may be nil
+
+	// Attempts, if not nil, measures each batch of attempts. Try restarts it after a delay that other
+	// clients do not have, which must not lengthen the pause before the next attempt.
+	Attempts *Stopwatch
 }
+
+// Stopwatch measures the time since its latest restart. It is safe for concurrent use.
+type Stopwatch struct{ began atomic.Pointer[time.Time] }
+
+// Restart discards the time that has elapsed.
+func (s *Stopwatch) Restart() {
+	now := time.Now()
+	s.began.Store(&now)
+}
+
+func (s *Stopwatch) elapsed() time.Duration { return time.Since(*s.began.Load()) }
 
 // Acquire acquires the locks on sorted keys and passes them to Add in order.
 //
@@ -30,6 +46,7 @@ type Acquirer[L any] struct {
 // next batch is at most twice the number of keys just acquired, which bounds the total to a few
 // attempts per key.
 func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
+	attempts := cmp.Or(a.Attempts, &Stopwatch{})
 	for batch := len(keys); ; {
 		lease, err := a.Wait(ctx, keys[0])
 		if err != nil {
@@ -40,7 +57,7 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		if len(keys) == 0 {
 			return nil
 		}
-		began := time.Now()
+		attempts.Restart()
 		leases, errs := a.tryAll(ctx, keys[:min(batch, len(keys))])
 		a.Add(leases...)
 		if a.NoWait && slices.ContainsFunc(errs, a.isFinal) {
@@ -53,7 +70,7 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		if a.NoWait && len(leases) < batch {
 			// Another client may hold the next key only briefly, until it finds an earlier one
 			// taken. An immediate single attempt could make both clients fail.
-			delay.Sleep(ctx, 2*time.Since(began))
+			delay.Sleep(ctx, 2*attempts.elapsed())
 		}
 		batch = 2 * max(len(leases), 1)
 	}
@@ -62,7 +79,7 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 func (a Acquirer[L]) isFinal(err error) bool { return err != nil && errors.Is(err, a.Final) }
 
 // tryAll makes one attempt for each key, concurrently. It returns the leases before the first key
-// that failed and releases the rest. It also returns the error of each key.
+// that failed and releases the rest. It also returns the error of each key that it has tried.
 func (a Acquirer[L]) tryAll(ctx context.Context, keys []string) ([]*L, []error) {
 	leases, errs := make([]*L, len(keys)), make([]error, len(keys))
 	fanout.Parallel(len(keys), func(i int) bool {

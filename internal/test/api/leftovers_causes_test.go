@@ -145,3 +145,65 @@ func TestSingleAttemptAwaitsNoRollbackThatWouldHelpOnlyWithAHungStore(t *testing
 		}
 	}
 }
+
+// The stores have recovered, but the client still considers them unhealthy.
+func TestStaleVoteOfAnotherClientIsNotAHolderJustAfterAnOutage(t *testing.T) {
+	for _, stores := range []int{3, 5} {
+		for _, order := range []quorum.Order{quorum.QuorumAtOnce, quorum.AllAtOnce} {
+			for stale := range stores {
+				t.Run(fmt.Sprintf("%v/store %d of %d", order, stale, stores), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						servers := storetest.Servers(stores)
+						p, other := newLinkedProcess(t, servers, quorum.AskOrder(order)), newLinkedProcess(t, servers)
+						defer other.set()
+						lease := must(t, other.Locker, "k")
+						time.Sleep(time.Second) // until every store has a vote
+						other.links[stale].Set(storetest.Always(storetest.Fail(nil)))
+						_ = lease.Release(t.Context()) // that store keeps its vote
+						lease = must(t, p.Locker, "k")
+						time.Sleep(time.Second)
+						p.releaseInOutage(t, lease.Release, (*linkedProcess).refuse, 50*time.Millisecond)
+						for i, link := range p.links {
+							link.Set(storetest.Always(storetest.Latency(time.Duration(20+i) * 100 * time.Microsecond)))
+						}
+						must(t, p.Locker, "k", quorum.Wait(0))
+					})
+				})
+			}
+		}
+	}
+}
+
+// One store acknowledges the rollback after it has rejected the waiter, and another not at all during the wait.
+func TestWaiterDoesNotTakeAPartlyAcknowledgedRollbackForAnotherOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newLinkedProcess(t, storetest.Servers(3))
+		must(t, p.Locker, "warm-up")
+		p.abandonWithSlowRollback(t, 277*time.Millisecond, 235*time.Millisecond, 121*time.Millisecond)
+		time.Sleep(43 * time.Millisecond)
+		for i, roundTrip := range []time.Duration{10 * time.Millisecond, 3 * time.Millisecond, time.Millisecond} {
+			p.links[i].Set(roundTripOf(roundTrip))
+		}
+		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(24*time.Millisecond)); errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("nobody holds the lock, but the error is %v", err)
+		}
+	})
+}
+
+func roundTripOf(d time.Duration) storetest.Rule {
+	return storetest.Always(storetest.Latency(d/2), storetest.LateReply(d/2))
+}
+
+// abandonWithSlowRollback cancels an attempt on "k" that the stores have granted. Each store has its own delay.
+func (p *linkedProcess) abandonWithSlowRollback(t *testing.T, delays ...time.Duration) {
+	t.Helper()
+	time.Sleep(time.Second) // until earlier requests have ended
+	for i, link := range p.links {
+		link.Set(storetest.On(releasesKey("k"), storetest.Latency(delays[i])), roundTripOf(2*time.Millisecond))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Microsecond)
+	defer cancel()
+	if _, err := p.TryAcquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("the canceled call returned %v", err)
+	}
+}

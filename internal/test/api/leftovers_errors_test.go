@@ -44,9 +44,7 @@ func TestLeftoverVoteThatBlocksOnlyLaterIsNotAnotherOwner(t *testing.T) {
 	})
 }
 
-func distantRoundTrip() storetest.Rule {
-	return storetest.Always(storetest.Latency(20*time.Millisecond), storetest.LateReply(20*time.Millisecond))
-}
+func distantRoundTrip() storetest.Rule { return roundTripOf(40 * time.Millisecond) }
 
 func TestWaitThatEndsJustAfterTheRemovalOfLeftoversIsNotContention(t *testing.T) {
 	for _, stores := range []int{1, 3} {
@@ -169,6 +167,22 @@ func TestLeftoverVoteInAMinorityDoesNotTurnAContendedWaitIntoAnOutage(t *testing
 		}
 		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(300*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
 			t.Errorf("Acquire = %v, want ErrHeld", err)
+		}
+	})
+}
+
+func TestSingleAttemptForManyKeysDoesNotPauseLongerAfterASlowRollback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callLimit = time.Second
+		servers := storetest.Servers(1)
+		p := newLinkedProcess(t, servers, quorum.CallLimit(callLimit))
+		must(t, newLinkedProcess(t, servers).Locker, "b")
+		p.abandonWithSlowRollback(t, callLimit*9/10)
+		p.set(shortRoundTrip())
+		begin := time.Now()
+		_, err := p.AcquireAll(t.Context(), []string{"a", "b", "k"}, quorum.Wait(0))
+		if took := time.Since(begin); !errors.Is(err, quorum.ErrHeld) || took > callLimit {
+			t.Errorf("AcquireAll = %v after %v of virtual time, want ErrHeld", err, took)
 		}
 	})
 }
