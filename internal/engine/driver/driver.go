@@ -47,6 +47,7 @@ type Config struct {
 	Pool      *Pool      // makes the calls; nil starts a goroutine for each
 	Scheduler *Scheduler // wakes the machine; if nil, the driver uses a dedicated timer
 	Latency   *Latency   // records call latencies; may be nil
+	Composite bool       // some stores are nested sets, whose calls then use Pool too
 	// OnResponse receives all responses except those to releases, with the driver locked.
 	OnResponse func(store int, a core.Response)
 }

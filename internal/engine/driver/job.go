@@ -53,7 +53,7 @@ func (j job) run(limit *alarm.Alarm) {
 		case j.reply != nil:
 			j, more = j.d.onResponse(j.sent, j.reply())
 		default:
-			ctx := limit.Set(j.base, j.request.Limit)
+			ctx := limit.Set(j.sent.config.sharePool(j.base), j.request.Limit)
 			reply := j.sent.config.Transport.Send(ctx, j.sent.Store, &j.request)
 			limit.Stop()
 			j, more = j.d.onResponse(j.sent, reply)

@@ -29,9 +29,19 @@ type nestedCall struct {
 	ended     bool            // done is closed
 }
 
+type poolKey struct{}
+
+// sharePool passes the pool on to [Forward], so that a shutdown also ends the calls within nested sets.
+func (c *Config) sharePool(ctx context.Context) context.Context {
+	if !c.Composite {
+		return ctx
+	}
+	return context.WithValue(ctx, poolKey{}, c.Pool)
+}
+
 // Forward sends the Acquire, Extend or Release request in quorum.Request to the members of a nested
 // set. It returns once the result is known, or with ctx's error. Calls that are still in flight are
-// bounded by their own timeouts.
+// bounded by their own timeouts, and by [Pool.ExpireCalls] if the request came from a pool.
 //
 // Before it returns a result, Forward calls read with the driver locked, so that the caller can copy
 // the members' responses.
@@ -39,6 +49,7 @@ func Forward(ctx context.Context, verb core.Verb, quorum core.Config, c Config, 
 	r, q := quorum.Request, core.NewQuorum(quorum)
 	call := &nestedCall{verb: verb, machine: q, responses: make([]core.Response, c.Stores), done: make(chan struct{})}
 	c.OnResponse = func(i int, a core.Response) { call.responses[i] = a }
+	c.Pool, _ = ctx.Value(poolKey{}).(*Pool)
 	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
 		c.Transport = abortableTransport{c.Transport, abort}
 	}

@@ -306,3 +306,21 @@ func TestWaitersOnNestedSetsBackOffIfTheHolderLacksVotes(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseEndsTheRequestsInNestedSets(t *testing.T) {
+	inNestedBubble(t, func(t *testing.T, b *bed) {
+		defer time.Sleep(time.Second) // a request that is left must not deadlock the bubble
+		locks, slow := b.locker(), b.spoil[0]
+		must(t, locks, "warm-up")
+		b.settle()
+		slow.Set(storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.LateReply(500*time.Millisecond)))
+		must(t, locks, "k", quorum.AskOrder(quorum.AllAtOnce))
+		if err := locks.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		synctest.Wait()
+		if running := slow.Log(func(c storetest.Call) bool { return !c.Done }); len(running) > 0 {
+			t.Errorf("%d requests are still running after Close", len(running))
+		}
+	})
+}
