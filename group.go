@@ -65,10 +65,13 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 	defer stop()
 	defer context.AfterFunc(g.ctx, stop)() // ends immediately
 	wait, try := c.step(), c.step()
-	var attempts multilock.Stopwatch
-	try.wait, try.onUnblocked = 0, attempts.Restart
+	try.wait = 0
+	var attempts *multilock.Stopwatch
 	if wait.wait != 0 {
 		try.leftoverWait = time.Millisecond // a wait follows if the attempt fails
+	} else {
+		attempts = &multilock.Stopwatch{}
+		try.onUnblocked = attempts.Restart
 	}
 	try.leaseConfig = c.locker.backend().newLeaseConfig(try)
 	err := multilock.Acquirer[Lease]{
@@ -84,7 +87,7 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 			return lease, f.err()
 		},
 		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
-		Add:     g.add, NoWait: wait.wait == 0, Final: errLeftovers, Attempts: &attempts,
+		Add:     g.add, NoWait: wait.wait == 0, Final: errLeftovers, Attempts: attempts,
 	}.Acquire(waiting, keys)
 	if err == nil {
 		c.refresh(waiting, g.leases...)

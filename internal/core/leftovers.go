@@ -11,7 +11,7 @@ type Leftovers struct {
 	Stores Mask          // the stores that may still have a vote
 	Failed Mask          // those of them in which the release has failed or timed out
 	Lost   bool          // the votes belong to an attempt that has lost to another owner
-	Grant  Grant         // of a rollback
+	Grant  Grant         // set only for the rollback of an exclusive attempt
 
 	entomb bool
 	mode   Mode
@@ -25,7 +25,7 @@ type Grant struct {
 	Stores Mask
 }
 
-// Add merges other votes of the same attempt into g.
+// Add merges other into g, and keeps only the votes with the higher token.
 func (g *Grant) Add(other Grant) {
 	if other.Token > g.Token {
 		*g = other

@@ -28,7 +28,7 @@ type Counters func(store int) int64
 // acknowledgement of a release can overtake the rejection that it has caused.
 type AtStart struct {
 	orphaned core.Mask
-	failed   core.Mask // also before the earlier attempts of the same call
+	failed   core.Mask // the stores in which one had failed, then or before an earlier attempt of the call
 }
 
 // Note records the start of an attempt.
@@ -38,21 +38,22 @@ func (s *AtStart) Note(p Pending) { s.orphaned, s.failed = p.Orphaned, s.failed|
 func (g *Registry) Blockage(l Rejected, counter Counters, atStart AtStart) Blockage {
 	g.supersede(l.Key, counter)
 	p := g.Pending(l.Key, l.Mark)
-	return l.blockedBy(atStart.orphaned|p.All, atStart.failed|p.Failed)
+	stores, failed := atStart.orphaned|p.All, atStart.failed|p.Failed
+	// A store that is down always seems to have a leftover vote. It is worth another attempt only if the
+	// outage may be over, because some store whose release has failed is responding again.
+	mayBecomeFree := stores | failed
+	if outageEnded := l.Quorum.Contended()&stores&failed != 0; !outageEnded {
+		mayBecomeFree &^= failed & l.Quorum.Unhealthy()
+	}
+	return l.blockedBy(stores, mayBecomeFree)
 }
 
-// blockedBy returns the Blockage, given the stores that may have had leftover votes and those in
-// which a release has failed.
-func (l Rejected) blockedBy(stores, failed core.Mask) Blockage {
+// blockedBy returns the Blockage, given the stores that may have had leftover votes. Another owner that has
+// one store is presumed to have those that have not responded, except for mayBecomeFree.
+func (l Rejected) blockedBy(stores, mayBecomeFree core.Mask) Blockage {
 	q := l.Quorum
 	b := Blockage{Own: q.Contended() & stores, Usable: q.Unrefused() | q.Contended()&stores}
 	if otherOwner := q.Contended() != b.Own; otherOwner {
-		// That owner probably has the stores that have not responded, unless they have a leftover vote. A
-		// store that is down always seems to have such a vote, so it counts only if an outage has just ended.
-		mayBecomeFree := stores | failed
-		if outageEnded := b.Own&failed != 0; !outageEnded {
-			mayBecomeFree &^= failed & q.Unhealthy()
-		}
 		b.Usable &= mayBecomeFree | ^q.Unheard()
 	}
 	if b.Own == 0 || !l.Rule.Met(b.Usable) {
@@ -77,8 +78,12 @@ func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) 
 	g.supersede(l.Key, counter)
 	failed := g.Pending(l.Key, g.Mark()).Failed
 	orphaned := g.Pending(l.Key, l.Mark).Orphaned
-	stuck := failed | orphaned | g.metRollback(l, orphaned&^failed, counter)
-	b := l.blockedBy(stuck, failed)
+	recognized := g.metRollback(l, orphaned&^failed, counter)
+	stuck := failed | orphaned | recognized
+	b := l.blockedBy(stuck, stuck)
+	if certainlyOwn := recognized == l.Quorum.Contended(); certainlyOwn {
+		stuck |= l.Quorum.Unheard() & l.Quorum.Unhealthy() // a hung store cannot make up for those votes
+	}
 	if b.Own == 0 || l.Rule.Met(b.Usable&^stuck) {
 		return Obstruction{}
 	}

@@ -20,9 +20,9 @@ type Acquirer[L any] struct {
 	Release func(ctx context.Context, leases ...*L)
 	Add     func(leases ...*L) // receives the leases that are kept
 	NoWait  bool               // Wait makes a single attempt too
-	Final   error              // with NoWait, an error of Try after which Acquire returns that of the first failed key; may be nil
+	Final   error              // with NoWait, an error of Try that makes Acquire return the first failed key's error; may be nil
 
-	// Attempts, if not nil, measures each batch of attempts. Try restarts it after a delay that other
+	// Attempts is required with NoWait, and measures each batch. Try restarts it after a delay that other
 	// clients do not have, which must not lengthen the pause before the next attempt.
 	Attempts *Stopwatch
 }
@@ -46,7 +46,6 @@ func (s *Stopwatch) elapsed() time.Duration { return time.Since(*s.began.Load())
 // next batch is at most twice the number of keys just acquired, which bounds the total to a few
 // attempts per key.
 func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
-	attempts := cmp.Or(a.Attempts, &Stopwatch{})
 	for batch := len(keys); ; {
 		lease, err := a.Wait(ctx, keys[0])
 		if err != nil {
@@ -57,7 +56,9 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		if len(keys) == 0 {
 			return nil
 		}
-		attempts.Restart()
+		if a.NoWait {
+			a.Attempts.Restart()
+		}
 		leases, errs := a.tryAll(ctx, keys[:min(batch, len(keys))])
 		a.Add(leases...)
 		if a.NoWait && slices.ContainsFunc(errs, a.isFinal) {
@@ -70,7 +71,7 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		if a.NoWait && len(leases) < batch {
 			// Another client may hold the next key only briefly, until it finds an earlier one
 			// taken. An immediate single attempt could make both clients fail.
-			delay.Sleep(ctx, 2*attempts.elapsed())
+			delay.Sleep(ctx, 2*a.Attempts.elapsed())
 		}
 		batch = 2 * max(len(leases), 1)
 	}

@@ -194,16 +194,64 @@ func roundTripOf(d time.Duration) storetest.Rule {
 	return storetest.Always(storetest.Latency(d/2), storetest.LateReply(d/2))
 }
 
-// abandonWithSlowRollback cancels an attempt on "k" that the stores have granted. Each store has its own delay.
+// abandonWithSlowRollback cancels an attempt on "k" that the stores have granted. Each store has its own
+// delay, or keeps its rules if that is 0.
 func (p *linkedProcess) abandonWithSlowRollback(t *testing.T, delays ...time.Duration) {
 	t.Helper()
 	time.Sleep(time.Second) // until earlier requests have ended
 	for i, link := range p.links {
-		link.Set(storetest.On(releasesKey("k"), storetest.Latency(delays[i])), roundTripOf(2*time.Millisecond))
+		if delays[i] > 0 {
+			link.Set(storetest.On(releasesKey("k"), storetest.Latency(delays[i])), roundTripOf(2*time.Millisecond))
+		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Microsecond)
 	defer cancel()
 	if _, err := p.TryAcquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("the canceled call returned %v", err)
 	}
+}
+
+// forFaultyPairs runs f in a bubble for each choice of a store that is down and another that is slow. delays
+// is the argument for abandonWithSlowRollback.
+func forFaultyPairs(t *testing.T, f func(t *testing.T, down int, delays []time.Duration)) {
+	for down := range 3 {
+		for _, slow := range []int{(down + 1) % 3, (down + 2) % 3} {
+			delays := []time.Duration{2 * time.Millisecond, 2 * time.Millisecond, 2 * time.Millisecond}
+			delays[down], delays[slow] = 0, 900*time.Millisecond
+			t.Run(fmt.Sprintf("%d down/%d slow", down, slow), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { f(t, down, delays) })
+			})
+		}
+	}
+}
+
+func TestWaiterDoesNotTakeItsRollbackForAnotherOwnerWhileAStoreHangs(t *testing.T) {
+	forFaultyPairs(t, func(t *testing.T, down int, delays []time.Duration) {
+		p := newLinkedProcess(t, storetest.Servers(3))
+		defer p.set()
+		p.links[down].Set(storetest.Always(storetest.Hang()))
+		must(t, p.Locker, "reaches the hung store", quorum.AskOrder(quorum.AllAtOnce))
+		p.abandonWithSlowRollback(t, delays...)
+		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(200*time.Millisecond)); !errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("error = %v, want ErrNoQuorum", err)
+		}
+	})
+}
+
+func TestWaiterRepeatsAFailedRollbackInARecoveredStore(t *testing.T) {
+	forFaultyPairs(t, func(t *testing.T, down int, delays []time.Duration) {
+		servers := storetest.Servers(3)
+		p := newLinkedProcess(t, servers, quorum.AskOrder(quorum.AllAtOnce))
+		must(t, p.Locker, "warm-up")
+		p.links[down].Set(storetest.Always(storetest.Fail(nil)))
+		p.abandonWithSlowRollback(t, delays...)
+		time.Sleep(1800 * time.Millisecond) // until the retries have slowed down
+		p.abandonWithSlowRollback(t, delays...)
+		p.set(roundTripOf(2 * time.Millisecond))
+		p.links[down].Set(roundTripOf(6 * time.Millisecond))
+		must(t, newLinkedProcess(t, servers).Locker, "k")
+		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(100*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("error = %v, want ErrHeld", err)
+		}
+	})
 }
