@@ -48,9 +48,12 @@ func ValidLabelText(text string) bool {
 	return len(text) <= MaxLabelText && utf8.ValidString(text) && strings.IndexFunc(text, unicode.IsControl) < 0
 }
 
+// withoutParentheses is shared, because a Replacer allocates several kilobytes and most calls need a label.
+var withoutParentheses = strings.NewReplacer("(", "", ")", "")
+
 // programName returns the program's name, sanitized for use in a label.
 func programName() string {
-	name := strings.NewReplacer("(", "", ")", "").Replace(filepath.Base(os.Args[0]))
+	name := withoutParentheses.Replace(filepath.Base(os.Args[0]))
 	if !ValidLabelText(name) {
 		return "a program"
 	}
