@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270102063836-abc300d33a6b
+	github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
 )
 
 require (

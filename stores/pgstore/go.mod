@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20270102063836-abc300d33a6b
+	github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
 	golang.org/x/sync v0.22.0
 )
 
