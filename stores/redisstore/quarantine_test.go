@@ -375,6 +375,8 @@ func TestQuarantineCountsFromServerStart(t *testing.T) {
 				return infoOf(t, c, "replication", "role") == "master"
 			})
 			other.Stop()
+			// The backlog's TTL counts from the disconnection, which must therefore precede the clock's only step.
+			await(t, "the replica to disconnect", func() bool { return infoOf(t, c, "replication", "connected_slaves") == "0" })
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
