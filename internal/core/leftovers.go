@@ -10,6 +10,7 @@ type Leftovers struct {
 	Token  int64         // of the votes, if the lease was held
 	Stores Mask          // the stores that may still have a vote
 	Failed Mask          // those of them in which the release has failed or timed out
+	Queued Mask          // those of them that have turned out to have only a queue entry
 	Lost   bool          // the votes belong to an attempt that has lost to another owner
 	Grant  Grant         // set only for the rollback of an exclusive attempt
 
@@ -59,6 +60,9 @@ func (l *Lease) Leftovers() Leftovers {
 			left.Grant.Add(Grant{max(m.token, m.staleToken), Mask(0).With(i)})
 		}
 		acquiring := m.busy && m.call.verb == Acquire
+		if voteRuledOut := !acquiring && !m.mayArriveLate && !q.cfg.Composite; rollsBack && m.queued && voteRuledOut {
+			left.Queued = left.Queued.With(i)
+		}
 		left.entomb = left.entomb || acquiring || m.mayArriveLate || q.cfg.Doubles.Has(i)
 	}
 	return left

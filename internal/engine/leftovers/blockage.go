@@ -77,7 +77,8 @@ const removalRoundTrips, removalSlack = 4, 10 * time.Millisecond
 func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) Obstruction {
 	g.supersede(l.Key, counter)
 	failed := g.Pending(l.Key, g.Mark()).Failed
-	orphaned := g.Pending(l.Key, l.Mark).Orphaned
+	earlier := g.Pending(l.Key, l.Mark)
+	orphaned := earlier.Orphaned &^ earlier.Queued // contention alone can delay the removal of an entry
 	recognized := g.metRollback(l, orphaned&^failed, counter)
 	stuck := failed | orphaned | recognized
 	b := l.blockedBy(stuck, stuck)

@@ -99,6 +99,7 @@ func (g *Registry) Update(r *Release, votes core.Leftovers, orphaned bool) *Rele
 	}
 	g.remove(r, r.votes.Stores&^votes.Stores)
 	r.votes.Failed |= votes.Failed
+	r.votes.Queued = votes.Queued
 	r.votes.Grant.Add(votes.Grant)
 	r.hadFailed = r.hadFailed || votes.Failed != 0
 	r.orphaned = r.orphaned || orphaned
@@ -182,6 +183,7 @@ type Pending struct {
 	All      core.Mask
 	Orphaned core.Mask // see [Registry.Update]
 	Failed   core.Mask // the release has failed or timed out there
+	Queued   core.Mask // the release removes only a queue entry there
 	Frozen   core.Mask // see [Registry.Freeze]
 }
 
@@ -204,6 +206,9 @@ func (g *Registry) pending(key string, mark Mark) (p Pending) {
 		p.All = p.All.With(i)
 		if r.frozen {
 			p.Frozen = p.Frozen.With(i)
+		}
+		if r.votes.Queued.Has(i) {
+			p.Queued = p.Queued.With(i)
 		}
 		if r.orphaned {
 			p.Orphaned = p.Orphaned.With(i)

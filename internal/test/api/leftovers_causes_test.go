@@ -255,3 +255,17 @@ func TestWaiterRepeatsAFailedRollbackInARecoveredStore(t *testing.T) {
 		}
 	})
 }
+
+// The store rejects the request after its wait has ended, so the rollback removes only a queue entry.
+func TestSlowRemovalOfAQueueEntryDoesNotTurnTheNextWaitIntoAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := storetest.Servers(1)
+		p := newLinkedProcess(t, servers)
+		must(t, newLinkedProcess(t, servers).Locker, "k")
+		p.set(storetest.On(releasesKey("k"), storetest.Latency(900*time.Millisecond)), distantRoundTrip())
+		_, _ = p.Acquire(t.Context(), "k", quorum.Wait(30*time.Millisecond))
+		if _, err := p.Acquire(t.Context(), "k", quorum.Wait(300*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
+			t.Errorf("error = %v, want ErrHeld", err)
+		}
+	})
+}
