@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
+	github.com/quorumlock/quorum v0.0.0-20270102085500-1b9fee475078
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
+	github.com/quorumlock/quorum v0.0.0-20270102085500-1b9fee475078
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
+	github.com/quorumlock/quorum v0.0.0-20270102085500-1b9fee475078
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

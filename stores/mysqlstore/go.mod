@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270102080624-046ec079ab92
+require github.com/quorumlock/quorum v0.0.0-20270102085500-1b9fee475078
 
 require github.com/go-sql-driver/mysql v1.11.0
 
