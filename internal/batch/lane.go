@@ -36,7 +36,7 @@ type Lane[Q, R any] struct {
 	ready   time.Time           // nothing is sent until then
 	settled bool                // ready includes settleTime for the next batch
 	active  []*laneFlight[Q, R] // in flight and not [Stalled], the oldest first
-	doubled []*laneFlight[Q, R] // the batches in flight that have a repeat, and those repeats
+	doubled []*laneFlight[Q, R] // the batches that have a repeat, and those repeats, while a call waits for them
 	claims  int                 // on the second connection; see ClaimSecond
 	endLoan func()              // set while the second batch uses a connection of Idle
 	fastest time.Duration       // unlike an average, not raised by blocked requests
@@ -51,6 +51,8 @@ type laneFlight[Q, R any] struct {
 	*flight[Q, R]
 	began      time.Time
 	repeatable bool // it has several calls, and neither is a repeat nor has had one
+
+	waitEnded <-chan struct{} // [Origin.WaitEnded] of the repeated calls
 }
 
 // Do is like [Batcher.Do].
@@ -62,9 +64,6 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 			l.delay(OriginOf(ctx).WaveDelay())
 		}
 		l.queue = append(l.queue, c)
-		if OriginOf(ctx).IsAbandoned() {
-			l.cancelOvertaken()
-		}
 	})
 	OriginOf(ctx).Wave.Arrive(key, l.endWaveDelay)
 	select {
@@ -132,6 +131,7 @@ func (l *Lane[Q, R]) update(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
+	l.retireOvertaken()
 	if l.timer != nil {
 		l.timer.Stop()
 	}

@@ -21,6 +21,8 @@ func (l *Lane[Q, R]) repeat(overdue *laneFlight[Q, R]) {
 	}
 	f := &laneFlight[Q, R]{flight: &flight[Q, R]{calls: copies}, began: time.Now()}
 	f.ctx, f.cancel = sharedContext(overdue.calls) // outlasts the first batch, because a cancellation costs the connection
+	f.waitEnded = OriginOf(copies[0].ctx).WaitEnded
+	overdue.waitEnded = f.waitEnded
 	l.active, l.doubled = append(l.active, f), append(l.doubled, overdue, f)
 	go l.run(f, l.Repeat) // exits with Repeat, by the deadline of the calls
 }
@@ -43,12 +45,26 @@ func (f *laneFlight[Q, R]) unresolved() []*Call[Q, R] {
 	})
 }
 
-// cancelOvertaken ends the copies that nobody waits for, so that they do not outlast a waiter that is
-// leaving its queues. Until then they may still respond, which saves their connections.
-func (l *Lane[Q, R]) cancelOvertaken() {
+// retireOvertaken makes the copies that no call waits for end with their caller's wait. Until then they may
+// still respond, which saves their connections.
+func (l *Lane[Q, R]) retireOvertaken() {
+	var awaited []*laneFlight[Q, R]
 	for _, f := range l.doubled {
-		if len(f.unresolved()) == 0 {
-			f.cancel()
+		if f.isAwaited() {
+			awaited = append(awaited, f)
+			continue
 		}
+		go func() { // exits with f
+			select {
+			case <-f.waitEnded:
+				f.cancel()
+			case <-f.ctx.Done():
+			}
+		}()
 	}
+	l.doubled = awaited
+}
+
+func (f *laneFlight[Q, R]) isAwaited() bool {
+	return slices.ContainsFunc(f.unresolved(), func(c *Call[Q, R]) bool { return c.ctx.Err() == nil })
 }

@@ -219,7 +219,8 @@ func TestSlowerCopyOfABatchBlocksNothingAndEndsWithItsCaller(t *testing.T) {
 				MaxSize: 10, Timeout: 2 * time.Second, Send: send("original"), Repeat: send("repeat"),
 				HasSpare: func() bool { return true }, AllowRepeat: func(int) bool { return true },
 			}
-			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b"), Abandoned: new(atomic.Bool)}
+			waitEnded := make(chan struct{})
+			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b"), WaitEnded: waitEnded}
 			ctx := batch.WithOrigin(t.Context(), origin)
 			go func() { _, _ = lane.Do(ctx, "a", 0) }() // exits with the faster copy
 			_, _ = lane.Do(ctx, "b", 0)
@@ -228,13 +229,43 @@ func TestSlowerCopyOfABatchBlocksNothingAndEndsWithItsCaller(t *testing.T) {
 			if took := time.Since(began); took > 5*roundTrip {
 				t.Errorf("a request took %v behind the hung %s", took, hung)
 			}
-			origin.Abandoned.Store(true)
-			_, _ = lane.Do(ctx, "b", 0)
+			if synctest.Wait(); running.Load() != 1 {
+				t.Errorf("the hung %s lost its connection during the wait", hung)
+			}
+			close(waitEnded) // no withdrawal follows if every key was granted
 			if synctest.Wait(); running.Load() != 0 {
-				t.Errorf("the hung %s outlasts the withdrawal", hung)
+				t.Errorf("the hung %s outlasts the wait", hung)
 			}
 		})
 	}
+}
+
+func TestPartlyRepeatedBatchEndsWithItsLastCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ended atomic.Bool
+		lane := &batch.Lane[string, int]{
+			MaxSize: 10, Timeout: time.Minute, HasSpare: func() bool { return true },
+			Send: func(ctx context.Context, _ []*batch.Call[string, int]) {
+				<-ctx.Done()
+				ended.Store(true)
+			},
+			Repeat:      func(context.Context, []*batch.Call[string, int]) {},
+			AllowRepeat: func(request string) bool { return request == "poll" },
+		}
+		waitEnded := make(chan struct{})
+		origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b"), WaitEnded: waitEnded}
+		ctx, giveUp := context.WithCancel(batch.WithOrigin(t.Context(), origin))
+		go func() { _, _ = lane.Do(ctx, "a", "attempt") }() // exits after giveUp
+		_, _ = lane.Do(ctx, "b", "poll")
+		close(waitEnded)
+		if synctest.Wait(); ended.Load() {
+			t.Error("the batch was canceled although the attempt still needs its response")
+		}
+		giveUp()
+		if synctest.Wait(); !ended.Load() {
+			t.Error("the batch outlasts its calls")
+		}
+	})
 }
 
 func TestWaveStopsWaitingForAKeyThatNeverArrives(t *testing.T) {
