@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -69,11 +70,13 @@ func TestWaiterGetsASlotAlthoughItsPollsAreLost(t *testing.T) {
 }
 
 // poolThatLosesPolls returns a pool that never delivers its first batch of polls, and passes it to onLoss.
+// It delivers a batch that also has an attempt, because that is never repeated, and Close must wait for it.
 func poolThatLosesPolls(t *testing.T, onLoss func(batch []byte)) *pgxpool.Pool {
 	t.Helper()
+	onlyPolls := regexp.MustCompile(`\{queue(,queue)+\}`) // the argument p_waits of batch_v2
 	var first sync.Once
 	loses := func(message []byte) (lost bool) {
-		if bytes.Contains(message, []byte("queue,queue")) { // in the argument p_waits of batch_v2
+		if onlyPolls.Match(message) {
 			first.Do(func() {
 				lost = true
 				onLoss(message)
