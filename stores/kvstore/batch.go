@@ -206,7 +206,7 @@ func (b *batch) putRecord(ctx context.Context, v *view, rec *record) (bool, erro
 		b.lost++
 		return false, pause(ctx, min(time.Duration(b.lost-1)*b.config.Clock.Now().Sub(began), longestVotePause))
 	}
-	b.latest.Store(&view{*rec, version, v.status, v.received})
+	b.latest.Store(&view{*rec, version, v.status, v.sent, v.received})
 	if v.intact() && rec.state.Step > v.record.state.Step {
 		b.startPass()
 	}
@@ -296,7 +296,7 @@ func (s *Store) put(ctx context.Context, key string, data []byte, expect string,
 		var status Status
 		version, items, status, err = p.PutGet(ctx, key, data, expect, key, recordKey)
 		if err == nil {
-			items, v, err = s.parse(items, 1, status)
+			items, v, err = s.parse(items, 1, status, began)
 		}
 		if err == nil {
 			current = items[0]

@@ -58,8 +58,9 @@ func (b *batch) guess() *snapshot {
 	}
 	e := b.cached(b.key)
 	now := b.notBefore(&e.lock, v.now().Add(age+margin))
+	latest := max(now, v.now().Add(age+v.received.Sub(v.sent))) // a vote may have expired while the response was in transit
 	state := &e.lock.state
-	if slices.ContainsFunc(state.Votes, func(v model.Vote) bool { return v.Until <= now || v.Until > now.Add(maxTTL) }) ||
+	if slices.ContainsFunc(state.Votes, func(v model.Vote) bool { return v.Until <= latest || v.Until > now.Add(maxTTL) }) ||
 		slices.ContainsFunc(state.Queue, func(e model.Entry) bool { return e.Until <= now }) ||
 		slices.ContainsFunc(state.Tombs, func(t model.Tombstone) bool { return t.Until <= now }) {
 		return nil

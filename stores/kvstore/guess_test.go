@@ -1,6 +1,8 @@
 package kvstore_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,4 +40,38 @@ func TestEstimateAddsAtMost250ms(t *testing.T) {
 			})
 		}
 	}
+}
+
+// lateReads delays the responses to reads.
+type lateReads struct {
+	kvstore.Driver
+	delay atomic.Int64
+}
+
+func (d *lateReads) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
+	defer time.Sleep(time.Duration(d.delay.Load()))
+	return d.Driver.Get(ctx, keys...)
+}
+
+func TestVoteExpiresDuringALateResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		driver := &lateReads{Driver: memkv.New(time.Now)}
+		store := open(t, "a", driver, kvstore.Config{Clock: clock.Go()})
+		step, err := store.ReadStep(t.Context(), request(""))
+		check(t, err)
+		check(t, store.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
+		r := request("k")
+		r.TTL = time.Second
+		_, err = store.Acquire(t.Context(), r)
+		check(t, err)
+
+		time.Sleep(900 * ms)
+		driver.delay.Store(int64(200 * ms))
+		_, err = store.ReadStep(t.Context(), request(""))
+		check(t, err)
+		driver.delay.Store(0)
+		if _, err := store.Extend(t.Context(), r); quorum.OutcomeOf(err) != quorum.OutcomeNotHeld {
+			t.Errorf("Extend of an expired vote = %v, want OutcomeNotHeld", err)
+		}
+	})
 }
