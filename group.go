@@ -87,7 +87,7 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 			return lease, f.err()
 		},
 		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
-		Add:     g.add, NoWait: wait.wait == 0, Final: errLeftovers, Attempts: attempts,
+		Add:     g.add, Final: errLeftovers, Attempts: attempts,
 	}.Acquire(waiting, keys)
 	if err == nil {
 		c.refresh(waiting, g.leases...)

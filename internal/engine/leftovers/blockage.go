@@ -76,8 +76,11 @@ const removalRoundTrips, removalSlack = 4, 10 * time.Millisecond
 // owners. It also hurries their removal from every store that the waiter may need.
 func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) Obstruction {
 	g.supersede(l.Key, counter)
-	failed := g.Pending(l.Key, g.Mark()).Failed
-	earlier := g.Pending(l.Key, l.Mark)
+	pending := g.Pending(l.Key, g.Mark())
+	if pending.All == 0 {
+		return Obstruction{}
+	}
+	failed, earlier := pending.Failed, g.Pending(l.Key, l.Mark)
 	orphaned := earlier.Orphaned &^ earlier.Queued // contention alone can delay the removal of an entry
 	recognized := g.metRollback(l, orphaned&^failed, counter)
 	stuck := failed | orphaned | recognized

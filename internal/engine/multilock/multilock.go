@@ -19,11 +19,10 @@ type Acquirer[L any] struct {
 	Try     func(ctx context.Context, key string) (*L, error) // makes a single attempt; called concurrently
 	Release func(ctx context.Context, leases ...*L)
 	Add     func(leases ...*L) // receives the leases that are kept
-	NoWait  bool               // Wait makes a single attempt too
-	Final   error              // with NoWait, an error of Try that makes Acquire return the first failed key's error; may be nil
+	Final   error              // with Attempts, an error of Try that makes Acquire return the first failed key's error; may be nil
 
-	// Attempts is required with NoWait, and measures each batch. Try restarts it after a delay that other
-	// clients do not have, which must not lengthen the pause before the next attempt.
+	// Attempts is set if Wait makes a single attempt too, and measures each batch. Try restarts it after a
+	// delay that other clients do not have, which must not lengthen the pause before the next attempt.
 	Attempts *Stopwatch
 }
 
@@ -56,19 +55,19 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		if len(keys) == 0 {
 			return nil
 		}
-		if a.NoWait {
+		if a.noWait() {
 			a.Attempts.Restart()
 		}
 		leases, errs := a.tryAll(ctx, keys[:min(batch, len(keys))])
 		a.Add(leases...)
-		if a.NoWait && slices.ContainsFunc(errs, a.isFinal) {
+		if a.noWait() && slices.ContainsFunc(errs, a.isFinal) {
 			return cmp.Or(errs...)
 		}
 		keys = keys[len(leases):]
 		if len(keys) == 0 {
 			return nil
 		}
-		if a.NoWait && len(leases) < batch {
+		if a.noWait() && len(leases) < batch {
 			// Another client may hold the next key only briefly, until it finds an earlier one
 			// taken. An immediate single attempt could make both clients fail.
 			delay.Sleep(ctx, 2*a.Attempts.elapsed())
@@ -76,6 +75,8 @@ func (a Acquirer[L]) Acquire(ctx context.Context, keys []string) error {
 		batch = 2 * max(len(leases), 1)
 	}
 }
+
+func (a Acquirer[L]) noWait() bool { return a.Attempts != nil }
 
 func (a Acquirer[L]) isFinal(err error) bool { return err != nil && errors.Is(err, a.Final) }
 

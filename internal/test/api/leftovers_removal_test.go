@@ -38,9 +38,7 @@ func remoteServers(n int) []quorum.Store {
 	return servers
 }
 
-func shortRoundTrip() storetest.Rule {
-	return storetest.Always(storetest.Latency(time.Millisecond), storetest.LateReply(time.Millisecond))
-}
+func shortRoundTrip() storetest.Rule { return roundTripOf(2 * time.Millisecond) }
 
 // set replaces the faults of every link.
 func (p *linkedProcess) set(rules ...storetest.Rule) {
