@@ -48,7 +48,7 @@ func (l *Lease) Leftovers() Leftovers {
 	left.Lost = rollsBack && l.end == EndDecided && l.lastFailure == FailureHeld
 	for i := range q.members {
 		m := &q.members[i]
-		rejected := rollsBack && m.outcome == Contended && m.vote != pending && !q.cfg.Composite
+		rejected := rollsBack && q.wasRejected(m)
 		if rejected || m.releaseResponded || !m.mayHold() {
 			continue
 		}
@@ -59,14 +59,23 @@ func (l *Lease) Leftovers() Leftovers {
 		if rollsBack && q.mode == Exclusive && m.inFlight != nil {
 			left.Grant.Add(Grant{max(m.token, m.staleToken), Mask(0).With(i)})
 		}
-		acquiring := m.busy && m.call.verb == Acquire
-		if voteRuledOut := !acquiring && !m.mayArriveLate && !q.cfg.Composite; rollsBack && m.queued && voteRuledOut {
+		if voteRuledOut := !m.acquiring() && !m.mayArriveLate && !q.cfg.Composite; rollsBack && m.queued && voteRuledOut {
 			left.Queued = left.Queued.With(i)
 		}
-		left.entomb = left.entomb || acquiring || m.mayArriveLate || q.cfg.Doubles.Has(i)
+		left.entomb = left.entomb || m.acquiring() || m.mayArriveLate || q.cfg.Doubles.Has(i)
 	}
 	return left
 }
+
+// wasRejected reports whether a rejection shows that the store has no vote that could block another attempt.
+func (q *Quorum) wasRejected(m *member) bool {
+	if q.cfg.Composite {
+		return m.inFlight != nil && m.blocksNobody && !m.acquiring()
+	}
+	return m.outcome == Contended && m.vote != pending
+}
+
+func (m *member) acquiring() bool { return m.busy && m.call.verb == Acquire }
 
 // LeftoversBlock reports whether the stores that work and have no leftover vote of the lease lack a quorum.
 func (l *Lease) LeftoversBlock() bool {

@@ -269,3 +269,22 @@ func TestSlowRemovalOfAQueueEntryDoesNotTurnTheNextWaitIntoAnOutage(t *testing.T
 		}
 	})
 }
+
+func TestSlowRollbackInNestedSetsDoesNotHideTheirHolder(t *testing.T) {
+	for _, firstWait := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
+		inNestedBubble(t, func(t *testing.T, b *bed) {
+			must(t, b.locker(), "k", quorum.AskOrder(quorum.AllAtOnce))
+			waiter := b.locker()
+			must(t, waiter, "warm-up")
+			b.settle()
+			for _, s := range b.spoil {
+				s.Set(storetest.On(releasesKey("k"), storetest.Latency(900*time.Millisecond)), roundTripOf(20*time.Millisecond))
+				defer s.Set()
+			}
+			_, _ = waiter.Acquire(t.Context(), "k", quorum.Wait(firstWait))
+			if _, err := waiter.Acquire(t.Context(), "k", quorum.Wait(300*time.Millisecond)); !errors.Is(err, quorum.ErrHeld) {
+				t.Errorf("after a wait of %v: error = %v, want ErrHeld", firstWait, err)
+			}
+		})
+	}
+}
