@@ -31,7 +31,7 @@ const (
 // for the outer set, even if another client has a quorum of the members.
 type Share struct {
 	arbitration
-	Outvoted bool // the members that reported a holder are a quorum, so its votes cannot block another attempt
+	Outvoted bool // the members that reported a holder are a quorum
 }
 
 // arbitration is the part of a Share that a lease keeps for each store.

@@ -5,14 +5,15 @@ import "time"
 // Leftovers describes the votes of an ended lease whose release or rollback has not been acknowledged.
 // It does not refer to the lease, so the release can be repeated after the lease is done.
 type Leftovers struct {
-	Key    string
-	TTL    time.Duration // the longest that a store may have granted
-	Token  int64         // of the votes, if the lease was held
-	Stores Mask          // the stores that may still have a vote
-	Failed Mask          // those of them in which the release has failed or timed out
-	Queued Mask          // those of them that have turned out to have only a queue entry
-	Lost   bool          // the votes belong to an attempt that has lost to another owner
-	Grant  Grant         // set only for the rollback of an exclusive attempt
+	Key      string
+	TTL      time.Duration // the longest that a store may have granted
+	Token    int64         // of the votes, if the lease was held
+	Stores   Mask          // the stores that may still have a vote
+	Failed   Mask          // those of them in which the release has failed or timed out
+	Queued   Mask          // those of them that have turned out to have only a queue entry
+	Outvoted Mask          // with nested sets, those of them that another owner has won
+	Lost     bool          // the votes belong to an attempt that has lost to another owner
+	Grant    Grant         // set only for the rollback of an exclusive attempt
 
 	entomb bool
 	mode   Mode
@@ -48,7 +49,7 @@ func (l *Lease) Leftovers() Leftovers {
 	left.Lost = rollsBack && l.end == EndDecided && l.lastFailure == FailureHeld
 	for i := range q.members {
 		m := &q.members[i]
-		rejected := rollsBack && q.wasRejected(m)
+		rejected := rollsBack && m.outcome == Contended && m.vote != pending && !q.cfg.Composite
 		if rejected || m.releaseResponded || !m.mayHold() {
 			continue
 		}
@@ -59,23 +60,17 @@ func (l *Lease) Leftovers() Leftovers {
 		if rollsBack && q.mode == Exclusive && m.inFlight != nil {
 			left.Grant.Add(Grant{max(m.token, m.staleToken), Mask(0).With(i)})
 		}
-		if voteRuledOut := !m.acquiring() && !m.mayArriveLate && !q.cfg.Composite; rollsBack && m.queued && voteRuledOut {
+		acquiring := m.busy && m.call.verb == Acquire
+		if voteRuledOut := !acquiring && !m.mayArriveLate && !q.cfg.Composite; rollsBack && m.queued && voteRuledOut {
 			left.Queued = left.Queued.With(i)
 		}
-		left.entomb = left.entomb || m.acquiring() || m.mayArriveLate || q.cfg.Doubles.Has(i)
+		if outvoted := q.cfg.Composite && m.inFlight != nil && m.outvoted; rollsBack && outvoted && !acquiring {
+			left.Outvoted = left.Outvoted.With(i)
+		}
+		left.entomb = left.entomb || acquiring || m.mayArriveLate || q.cfg.Doubles.Has(i)
 	}
 	return left
 }
-
-// wasRejected reports whether a rejection shows that the store has no vote that could block another attempt.
-func (q *Quorum) wasRejected(m *member) bool {
-	if q.cfg.Composite {
-		return m.inFlight != nil && m.blocksNobody && !m.acquiring()
-	}
-	return m.outcome == Contended && m.vote != pending
-}
-
-func (m *member) acquiring() bool { return m.busy && m.call.verb == Acquire }
 
 // LeftoversBlock reports whether the stores that work and have no leftover vote of the lease lack a quorum.
 func (l *Lease) LeftoversBlock() bool {

@@ -92,10 +92,28 @@ func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) 
 		return Obstruction{}
 	}
 	g.Hurry(l.Key, b.Usable)
+	stuck &^= g.onlyOutvoted(l.Key)
 	if working := b.Usable | l.Quorum.Contended(); l.Rule.Met(working &^ stuck) {
 		return Obstruction{}
 	}
 	return b.obstruction(now, l.Quorum, failed)
+}
+
+// onlyOutvoted returns the stores in which every pending release of key follows a defeat. Such votes can
+// reject an attempt, but block a waiter only after a further fault. It takes mu.
+func (g *Registry) onlyOutvoted(key string) (stores core.Mask) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for i := range g.stores {
+		oldest := g.stores[i].oldest[key]
+		for r := oldest; r != nil && r.votes.Outvoted.Has(i); r = r.links[i].next {
+			if r.links[i].next == oldest {
+				stores = stores.With(i)
+				break
+			}
+		}
+	}
+	return stores
 }
 
 // metRollback returns the stores whose rejection shows the token of a rollback that is still pending in

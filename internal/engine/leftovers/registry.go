@@ -100,6 +100,7 @@ func (g *Registry) Update(r *Release, votes core.Leftovers, orphaned bool) *Rele
 	g.remove(r, r.votes.Stores&^votes.Stores)
 	r.votes.Failed |= votes.Failed
 	r.votes.Queued = votes.Queued
+	r.votes.Outvoted |= votes.Outvoted
 	r.votes.Grant.Add(votes.Grant)
 	r.hadFailed = r.hadFailed || votes.Failed != 0
 	r.orphaned = r.orphaned || orphaned

@@ -288,3 +288,33 @@ func TestSlowRollbackInNestedSetsDoesNotHideTheirHolder(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedRollbackIsRetriedInNestedSetsThatAnotherOwnerHadWon(t *testing.T) {
+	inNestedBubble(t, func(t *testing.T, b *bed) {
+		setNode := func(n int, rules ...storetest.Rule) {
+			for z := range 3 {
+				b.zone(z)[n].Set(rules...)
+			}
+		}
+		holder, loser := b.locker(), b.locker()
+		down := storetest.Always(storetest.Fail(quorum.Undelivered(errDown)))
+		setNode(0, down)
+		lease := must(t, holder, "k", quorum.AskOrder(quorum.AllAtOnce), quorum.TTL(time.Minute))
+		b.settle()
+		for n := range nodes {
+			setNode(n, storetest.On(releasesKey("k"), storetest.Fail(nil)), shortRoundTrip())
+		}
+		_, _ = loser.TryAcquire(t.Context(), "k", quorum.AskOrder(quorum.AllAtOnce), quorum.TTL(time.Minute))
+		time.Sleep(6 * time.Second) // beyond ReleaseLimit
+		for n := range nodes {
+			setNode(n)
+		}
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		if n := b.storesHolding("k"); n != 0 {
+			t.Errorf("%d stores still have a vote", n)
+		}
+	})
+}
