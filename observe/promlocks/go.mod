@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270102085500-1b9fee475078
+	github.com/quorumlock/quorum v0.0.0-20270102112847-366d7a55f064
 )
 
 require (
