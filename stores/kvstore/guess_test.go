@@ -21,10 +21,8 @@ func TestEstimateAddsAtMost250ms(t *testing.T) {
 				server := memkv.New(time.Now)
 				observer := open(t, "a", server, kvstore.Config{Clock: clock.Go()})
 				store := open(t, "a", pooledPipeline{newPool(server, latency, latency, 0)}, kvstore.Config{Clock: clock.Drift(clock.Go(), rate, 0)})
-				step, err := store.ReadStep(t.Context(), request(""))
-				check(t, err)
-				check(t, store.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
-				_, err = store.Acquire(t.Context(), request("other"))
+				initStore(t, store)
+				_, err := store.Acquire(t.Context(), request("other"))
 				check(t, err)
 				time.Sleep(idle)
 				r, requested := request("k"), time.Now()
@@ -57,12 +55,10 @@ func TestVoteExpiresDuringALateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		driver := &lateReads{Driver: memkv.New(time.Now)}
 		store := open(t, "a", driver, kvstore.Config{Clock: clock.Go()})
-		step, err := store.ReadStep(t.Context(), request(""))
-		check(t, err)
-		check(t, store.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
+		initStore(t, store)
 		r := request("k")
 		r.TTL = time.Second
-		_, err = store.Acquire(t.Context(), r)
+		_, err := store.Acquire(t.Context(), r)
 		check(t, err)
 
 		time.Sleep(900 * ms)

@@ -210,10 +210,8 @@ func TestNewProcessTakesOverAfterTTLAndUncertainty(t *testing.T) {
 					return open(t, "a", distantPipeline{server}, kvstore.Config{Uncertainty: uncertainty, Clock: clock.Go()})
 				}
 				holder := process()
-				step, err := holder.ReadStep(t.Context(), request(""))
-				check(t, err)
-				check(t, holder.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
-				_, err = holder.Acquire(t.Context(), request("other"))
+				initStore(t, holder)
+				_, err := holder.Acquire(t.Context(), request("other"))
 				check(t, err)
 				margin := 8 * roundTrip
 				if time.Sleep(1300 * time.Millisecond); !estimated {

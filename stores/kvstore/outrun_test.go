@@ -37,12 +37,10 @@ func TestWaiterThatKeepsLosingReadsBeforeItWrites(t *testing.T) {
 		server, config := memkv.New(time.Now), kvstore.Config{Clock: clock.Go()}
 		d := &blindWrites{Driver: outrun{server}}
 		holder, waiter := open(t, "a", server, config), open(t, "a", d, config)
-		step, err := holder.ReadStep(t.Context(), request(""))
-		check(t, err)
-		check(t, holder.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
+		initStore(t, holder)
 		held, r := request("hot key"), request("hot key")
 		held.TTL, held.MaxTTL, r.MaxTTL = time.Minute, time.Minute, time.Minute
-		_, err = holder.Acquire(t.Context(), held)
+		_, err := holder.Acquire(t.Context(), held)
 		check(t, err)
 		r.Owner.ID[0] = ^held.Owner.ID[0]
 		r.Wait, r.Ticket, r.Keep, r.Claim = quorum.WaitQueue, 1, time.Minute, time.Second

@@ -118,6 +118,14 @@ func initialized(t *testing.T) *memkv.Driver {
 	return server
 }
 
+// initStore lets a new store vote, for tests that use it without a Locker.
+func initStore(t *testing.T, store *kvstore.Store) {
+	t.Helper()
+	step, err := store.ReadStep(t.Context(), request(""))
+	check(t, err)
+	check(t, store.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
+}
+
 // process returns a Locker that has made no request yet.
 func process(t *testing.T, d kvstore.Driver, config kvstore.Config, options ...quorum.Option) *quorum.Locker {
 	config.Clock = clock.Go()
@@ -431,11 +439,9 @@ func TestBackoffEndsWhileTheClientIsIdle(t *testing.T) {
 func remote(t *testing.T, latency time.Duration) *kvstore.Store {
 	store := open(t, "a", pooledPipeline{newPool(memkv.New(time.Now), latency, latency, 0)}, kvstore.Config{Clock: clock.Go()})
 	store.StopCleaning()
-	step, err := store.ReadStep(t.Context(), request(""))
-	check(t, err)
-	check(t, store.Raise(t.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Fresh: true}))
+	initStore(t, store)
 	for i := range 20 {
-		_, err = store.Acquire(t.Context(), request(fmt.Sprint(i)))
+		_, err := store.Acquire(t.Context(), request(fmt.Sprint(i)))
 		check(t, err)
 	}
 	return store
