@@ -47,9 +47,11 @@ type Config struct {
 	Pool      *Pool      // makes the calls; nil starts a goroutine for each
 	Scheduler *Scheduler // wakes the machine; if nil, the driver uses a dedicated timer
 	Latency   *Latency   // records call latencies; may be nil
-	Composite bool       // some stores are nested sets, whose calls then use Pool too
+	Composite bool       // some stores are nested sets, whose calls Pool can then expire too
 	// OnResponse receives all responses except those to releases, with the driver locked.
 	OnResponse func(store int, a core.Response)
+
+	outerPool *Pool // in a nested set, the pool that the request came from; may be nil
 }
 
 // Driver runs one state machine. Each event runs under its mutex on the goroutine that delivers

@@ -41,6 +41,10 @@ func (s Sent) For(c *core.Call) Sent {
 func (j job) runUnpooled() {
 	var limit alarm.Alarm
 	defer limit.Close()
+	if pool := j.d.config.Load().outerPool; pool != nil {
+		pool.track(&limit)
+		defer pool.untrack(&limit)
+	}
 	j.run(&limit)
 }
 

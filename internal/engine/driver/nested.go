@@ -32,6 +32,8 @@ type nestedCall struct {
 type poolKey struct{}
 
 // sharePool passes the pool on to [Forward], so that a shutdown also ends the calls within nested sets.
+// Those calls must not run on the pool's workers. A worker allocates its contexts in blocks, so
+// contexts that derive from another worker's would chain all blocks together and never be freed.
 func (c *Config) sharePool(ctx context.Context) context.Context {
 	if !c.Composite {
 		return ctx
@@ -49,7 +51,7 @@ func Forward(ctx context.Context, verb core.Verb, quorum core.Config, c Config, 
 	r, q := quorum.Request, core.NewQuorum(quorum)
 	call := &nestedCall{verb: verb, machine: q, responses: make([]core.Response, c.Stores), done: make(chan struct{})}
 	c.OnResponse = func(i int, a core.Response) { call.responses[i] = a }
-	c.Pool, _ = ctx.Value(poolKey{}).(*Pool)
+	c.outerPool, _ = ctx.Value(poolKey{}).(*Pool)
 	if abort, ok := ctx.Value(abortKey{}).(context.Context); ok {
 		c.Transport = abortableTransport{c.Transport, abort}
 	}

@@ -15,10 +15,10 @@ const idleTimeout = time.Second
 // never queue: if all workers are busy, a new one starts, so a hung store delays no other job.
 type Pool struct {
 	mu     sync.Mutex
-	all    map[*worker]struct{}
-	idle   []*worker   // used in LIFO order, so that surplus workers time out
-	timer  *time.Timer // ends idle workers; nil until one has been idle
-	timing bool        // the timer is running
+	limits map[*alarm.Alarm]struct{} // of the workers, and of the calls within nested sets
+	idle   []*worker                 // used in LIFO order, so that surplus workers time out
+	timer  *time.Timer               // ends idle workers; nil until one has been idle
+	timing bool                      // the timer is running
 	closed bool
 }
 
@@ -33,13 +33,8 @@ func (p *Pool) run(j job) {
 	p.mu.Lock()
 	last := len(p.idle) - 1
 	if last < 0 {
-		w := &worker{next: make(chan job, 1)}
-		if p.all == nil {
-			p.all = map[*worker]struct{}{}
-		}
-		p.all[w] = struct{}{}
 		p.mu.Unlock()
-		go p.work(w, j) // ends after a second without work, or after Close once its last call returns
+		go p.work(j) // ends after a second without work, or after Close once its last call returns
 		return
 	}
 	w := p.idle[last]
@@ -48,8 +43,11 @@ func (p *Pool) run(j job) {
 	w.next <- j // never blocks: only one goroutine can take w off the idle list
 }
 
-func (p *Pool) work(w *worker, j job) {
-	defer p.remove(w)
+func (p *Pool) work(j job) {
+	w := &worker{next: make(chan job, 1)}
+	defer w.limit.Close()
+	p.track(&w.limit)
+	defer p.untrack(&w.limit)
 	for more := true; more; j, more = <-w.next {
 		j.run(&w.limit)
 		if !p.becameIdle(w) {
@@ -58,11 +56,20 @@ func (p *Pool) work(w *worker, j job) {
 	}
 }
 
-func (p *Pool) remove(w *worker) {
-	w.limit.Close()
+// track makes ExpireCalls apply to the calls that limit bounds.
+func (p *Pool) track(limit *alarm.Alarm) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.all, w)
+	if p.limits == nil {
+		p.limits = map[*alarm.Alarm]struct{}{}
+	}
+	p.limits[limit] = struct{}{}
+}
+
+func (p *Pool) untrack(limit *alarm.Alarm) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.limits, limit)
 }
 
 // becameIdle adds a worker to the idle list. It reports false when the pool is closed.
@@ -105,8 +112,8 @@ func (p *Pool) endIdle() {
 func (p *Pool) ExpireCalls() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for w := range p.all {
-		w.limit.Expire()
+	for limit := range p.limits {
+		limit.Expire()
 	}
 }
 

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
@@ -321,6 +324,40 @@ func TestCloseEndsTheRequestsInNestedSets(t *testing.T) {
 		synctest.Wait()
 		if running := slow.Log(func(c storetest.Call) bool { return !c.Done }); len(running) > 0 {
 			t.Errorf("%d requests are still running after Close", len(running))
+		}
+	})
+}
+
+func TestBusyLockerDoesNotRetainEarlierRequestsToNestedSets(t *testing.T) {
+	type requestKey struct{}
+	inNestedBubble(t, func(t *testing.T, b *bed) {
+		locks := storetest.NewLocker(t, b.set, quorum.WithClock(clock.Go())) // the bed's observer would retain the contexts
+		for i, store := range b.spoil {
+			store.Set(storetest.Always(storetest.LateReply(time.Duration(20+i) * time.Millisecond)))
+		}
+		var callers sync.WaitGroup
+		requests := make([]weak.Pointer[[64]byte], 600)
+		for i := range requests {
+			request := new([64]byte)
+			requests[i] = weak.Make(request)
+			ctx := context.WithValue(t.Context(), requestKey{}, request)
+			callers.Go(func() {
+				if err := locks.Do(ctx, fmt.Sprint(i), func(context.Context, *quorum.Lease) error { return nil }); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(20 * time.Millisecond)
+		}
+		callers.Wait()
+		runtime.GC()
+		retained := 0
+		for _, request := range requests[:100] { // a worker may still refer to its latest calls
+			if request.Value() != nil {
+				retained++
+			}
+		}
+		if retained > 0 {
+			t.Errorf("after %d locks, the Locker still refers to the contexts of %d of the first 100", len(requests), retained)
 		}
 	})
 }
