@@ -161,7 +161,7 @@ func (l *Lane[Q, R]) dispatch() time.Duration {
 	age, overdue := time.Since(oldest.began), Overdue(cmp.Or(l.fastest, l.RoundTrip), l.Timeout)
 	switch {
 	case age >= Stalled(l.Timeout):
-		l.active = l.active[1:]
+		l.active = slices.Delete(l.active, 0, 1)
 		return 0
 	case age < overdue:
 		l.startOnIdle()

@@ -3,6 +3,7 @@ package batch_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorum/internal/batch"
 )
@@ -277,5 +279,28 @@ func TestWaveStopsWaitingForAKeyThatNeverArrives(t *testing.T) {
 			t.Errorf("requests are still delayed by %v", d)
 		}
 		origin.Wave.Arrive("parked", func() {})
+	})
+}
+
+func TestLaneDoesNotRetainAStalledBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type request = *[64]byte
+		lane := &batch.Lane[request, struct{}]{
+			MaxSize: 10, Timeout: time.Second,
+			HasSpare: func() bool { return false },
+			Send:     func(context.Context, []*batch.Call[request, struct{}]) { time.Sleep(time.Second) },
+			Repeat:   func(context.Context, []*batch.Call[request, struct{}]) {},
+		}
+		ctx := batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("a", "b")})
+		go func() { _, _ = lane.Do(ctx, "a", nil) }() // exits with the batch
+		stalled := new([64]byte)
+		retained := weak.Make(stalled)
+		_, _ = lane.Do(ctx, "b", stalled)
+		synctest.Wait()
+		runtime.GC()
+		if retained.Value() != nil {
+			t.Error("the lane still refers to a request that has ended")
+		}
+		runtime.KeepAlive(lane)
 	})
 }

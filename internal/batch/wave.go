@@ -31,6 +31,7 @@ func NewWave(keys ...string) *Wave {
 
 // Arrive records that a store has queued a request for key, or that there will be none. The arrival that
 // completes the wave calls its own send and those of the earlier arrivals. Later arrivals have no effect.
+// A wave that stays incomplete keeps send, which therefore must not refer to the request.
 func (w *Wave) Arrive(key string, send func()) {
 	if w.isComplete() {
 		return

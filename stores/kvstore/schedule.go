@@ -152,7 +152,8 @@ func (s *scheduler) await(j *job) (*turn, error) {
 		defer s.dispatchAfter(due).Stop()
 	}
 	if j.read != nil {
-		j.read.wave.Arrive(j.read.key, func() { s.endWaveDelay(j) })
+		wave, key := j.read.wave, j.read.key
+		wave.Arrive(key, func() { s.endWaveDelay(wave, key) })
 	}
 	select {
 	case <-j.admitted:
