@@ -23,8 +23,8 @@ type transport struct {
 }
 
 // Send calls a store and waits for the response. If the store ignores ctx, only this goroutine blocks.
-func (t *transport) Send(ctx context.Context, store int, r *core.Request) driver.Reply {
-	a, nested, err := t.call(ctx, t.set.members[store], r)
+func (t *transport) Send(ctx context.Context, store int, r core.Request) driver.Reply {
+	a, nested, err := t.call(ctx, t.set.members[store], &r)
 	if err != nil && isIndefinite(a) && ctx.Err() != nil {
 		err = fanout.CallTimeout(r.Limit, r.LimitDerived, err)
 	}

@@ -15,29 +15,18 @@ import (
 type Alarm struct {
 	mu    sync.Mutex
 	timer *time.Timer
-	fires time.Time     // when the timer fires; zero if it is not armed
-	call  *callContext  // the current call, or nil
-	spare []callContext // preallocated contexts
+	fires time.Time    // when the timer fires; zero if it is not armed
+	call  *callContext // the current call, or nil
 }
-
-// contextsPerAlloc is the number of contexts per allocation. They are never reused, because a callee
-// may retain its context.
-const contextsPerAlloc = 8
 
 // Set starts a call that times out after limit. A callee may retain the context after Stop.
 func (a *Alarm) Set(base context.Context, limit time.Duration) context.Context {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.spare) == 0 {
-		a.spare = make([]callContext, contextsPerAlloc)
-	}
-	c := &a.spare[0]
-	a.spare = a.spare[1:]
-	c.Context = base
-	c.alarm = a
-	c.ends = time.Now().Add(limit)
-	a.call = c
-	return c
+	// Contexts that shared an allocation would keep each other's values alive. Those can refer to
+	// further contexts, so a busy process would never free any of them.
+	a.call = &callContext{Context: base, alarm: a, ends: time.Now().Add(limit)}
+	return a.call
 }
 
 // Stop cancels the context of the current call.

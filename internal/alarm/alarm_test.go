@@ -3,9 +3,11 @@ package alarm_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorum/internal/alarm"
 )
@@ -82,3 +84,19 @@ func TestAlarmCancelsDerivedContexts(t *testing.T) {
 }
 
 type ctxKey struct{}
+
+func TestRetainedContextKeepsNoOtherCallAlive(t *testing.T) {
+	var a alarm.Alarm
+	defer a.Close()
+	retained := a.Set(t.Context(), time.Second)
+	a.Stop()
+	value := new([64]byte)
+	other := weak.Make(value)
+	a.Set(context.WithValue(t.Context(), ctxKey{}, value), time.Second)
+	a.Stop()
+	runtime.GC()
+	if other.Value() != nil {
+		t.Error("the values of a call that has ended are still reachable")
+	}
+	runtime.KeepAlive(retained)
+}

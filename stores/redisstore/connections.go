@@ -45,8 +45,11 @@ func (t *trust) note(err error) {
 
 // responded reports whether err is nil or an error response from the server.
 func responded(err error) bool {
+	if err == nil {
+		return true // without allocating reply
+	}
 	var reply redis.Error
-	return err == nil || errors.As(err, &reply)
+	return errors.As(err, &reply)
 }
 
 func isTimeout(err error) bool {

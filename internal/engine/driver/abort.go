@@ -18,7 +18,7 @@ type abortableTransport struct {
 	abort context.Context
 }
 
-func (t abortableTransport) Send(ctx context.Context, store int, r *core.Request) Reply {
+func (t abortableTransport) Send(ctx context.Context, store int, r core.Request) Reply {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.abort, cancel)() // ends immediately

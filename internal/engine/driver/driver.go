@@ -13,7 +13,7 @@ import (
 // Transport carries requests to stores.
 type Transport interface {
 	// Send sends a request and waits for the response.
-	Send(ctx context.Context, store int, r *core.Request) Reply
+	Send(ctx context.Context, store int, r core.Request) Reply
 	// Begin starts the calls to asynchronous stores and returns their indexes in calls. The driver
 	// makes the other calls with Send. Responses are delivered through [Driver.Finish] or, if observed
 	// is true (see [Owner]), through [Driver.FinishLater].

@@ -50,7 +50,7 @@ type stores struct {
 	sent []int // guarded by d's lock
 }
 
-func (s *stores) Send(ctx context.Context, store int, _ *core.Request) driver.Reply {
+func (s *stores) Send(ctx context.Context, store int, _ core.Request) driver.Reply {
 	s.d.Lock() // deadlocks if the call was sent with the driver locked
 	s.sent = append(s.sent, store)
 	s.d.Unlock()

@@ -58,7 +58,7 @@ func (j job) run(limit *alarm.Alarm) {
 			j, more = j.d.onResponse(j.sent, j.reply())
 		default:
 			ctx := limit.Set(j.sent.config.sharePool(j.base), j.request.Limit)
-			reply := j.sent.config.Transport.Send(ctx, j.sent.Store, &j.request)
+			reply := j.sent.config.Transport.Send(ctx, j.sent.Store, j.request)
 			limit.Stop()
 			j, more = j.d.onResponse(j.sent, reply)
 		}

@@ -32,8 +32,7 @@ type nestedCall struct {
 type poolKey struct{}
 
 // sharePool passes the pool on to [Forward], so that a shutdown also ends the calls within nested sets.
-// Those calls must not run on the pool's workers. A worker allocates its contexts in blocks, so
-// contexts that derive from another worker's would chain all blocks together and never be freed.
+// Those calls come in bursts, so they do not use the pool's workers, which would stay idle afterwards.
 func (c *Config) sharePool(ctx context.Context) context.Context {
 	if !c.Composite {
 		return ctx

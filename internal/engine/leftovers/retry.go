@@ -169,7 +169,7 @@ func (g *Registry) send(r *Release, i int, finish func(r *Release, i int, acknow
 	call.Go(func() { // exits when the store has responded or timed out
 		ctx, cancel := context.WithTimeout(ctx, request.Limit)
 		defer cancel()
-		reply := g.config.Transport.Send(driver.Abortable(ctx), i, &request)
+		reply := g.config.Transport.Send(driver.Abortable(ctx), i, request)
 		a := reply.Response
 		acknowledged := a.Outcome == core.Granted || a.Outcome == core.NotHeld || a.QuorumReleased
 		g.mu.Lock()

@@ -45,7 +45,7 @@ func inBed(t *testing.T, test func(*testing.T, *bed)) {
 	})
 }
 
-func (b *bed) Send(_ context.Context, _ int, r *core.Request) driver.Reply {
+func (b *bed) Send(_ context.Context, _ int, r core.Request) driver.Reply {
 	b.mu.Lock()
 	b.requests, b.inFlight, b.peak = b.requests+1, b.inFlight+1, max(b.peak, b.inFlight+1)
 	b.mu.Unlock()

@@ -23,7 +23,7 @@ func (f *fakeStores) Begin(*driver.Driver, context.Context, driver.Sent, []core.
 	return 0
 }
 
-func (f *fakeStores) Send(_ context.Context, store int, r *core.Request) driver.Reply {
+func (f *fakeStores) Send(_ context.Context, store int, r core.Request) driver.Reply {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Verb == core.Serve {

@@ -28,7 +28,7 @@ type changeTransport struct {
 }
 
 // Send implements [driver.Transport].
-func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (reply driver.Reply) {
+func (t changeTransport) Send(ctx context.Context, store int, r core.Request) (reply driver.Reply) {
 	begin := time.Now()
 	send := func() { reply = t.Transport.Send(ctx, store, r) }
 	if r.Verb == core.Raise {
@@ -40,7 +40,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r *core.Request) (
 		sets := reply.Response.Sets
 		reply.Response.Retired = t.stores.hasRetirementRecord(ctx, t.stores.Servers[store], sets, begin) || t.stores.isLeftover(ctx, store, sets, begin)
 		if t.abandons {
-			return t.addQuarantine(ctx, store, *r, reply)
+			return t.addQuarantine(ctx, store, r, reply)
 		}
 	}
 	return reply
@@ -57,7 +57,7 @@ func (t changeTransport) addQuarantine(ctx context.Context, store int, r core.Re
 	if !sets.Has(r.Set) {
 		return reply
 	}
-	step := t.Transport.Send(ctx, store, &r)
+	step := t.Transport.Send(ctx, store, r)
 	switch {
 	case step.Response.Outcome == core.Mismatch: // its shards disagree, so assume that it has lost data
 		reply.Response.Step.Quarantine = "unknown"
