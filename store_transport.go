@@ -136,6 +136,7 @@ func (c *Call) reply(g Grant, err error) driver.Reply {
 // member, this member's vote is discarded.
 func (t *transport) reply(store int, verb core.Verb, key string, a core.Response, nested []Vote, err error) driver.Reply {
 	r := driver.Reply{Healthy: storeHealthy(a.Outcome, err), Dropped: errors.Is(err, batch.ErrSurplus)}
+	a.Unsent = r.Dropped && errors.As(err, new(*undeliveredError))
 	a.Settled = verb == core.Acquire && t.set.shape.Nested() && settled(t.set.members[store], nested)
 	a.Silent = a.Outcome == core.Contended && missesNotifications(t.set.members[store], key)
 	if a.Outcome == core.Mismatch {

@@ -174,6 +174,7 @@ type Response struct {
 	Mode           Mode
 	Previous       Previous
 	Clean          bool          // in a rejection: the store has no state for this owner
+	Unsent         bool          // in a rejection: the client dropped the request, so the state in the store is unchanged
 	Forced         bool          // the owner's vote was removed by force; Label says by whom
 	QuorumReleased bool          // for a release that must be retried: a quorum of the nested set has acknowledged it
 	Settled        bool          // for Acquire with Config.Composite: no request of a nested set may still arrive

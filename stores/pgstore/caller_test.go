@@ -4,8 +4,11 @@ package pgstore_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"reflect"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,5 +45,26 @@ func TestLateCopyOfARepeatedPollGetsNoTurn(t *testing.T) {
 	_ = s.Release(t.Context(), r) // finds no vote
 	if _, err := s.Acquire(t.Context(), r); quorum.OutcomeOf(err) != quorum.OutcomeContended {
 		t.Errorf("Acquire after the release = %v, want a rejection", err)
+	}
+}
+
+func TestDroppedAcquisitionIsUndeliveredUnlessItWasRepeated(t *testing.T) {
+	s, _, _ := fresh(t)
+	origin := batch.Origin{Caller: new(batch.Caller), Abandoned: new(atomic.Bool)}
+	origin.Abandoned.Store(true)
+	for _, repeated := range []bool{false, true} {
+		r := newRequest("k#1", owner())
+		r.Wait, r.Keep, r.Claim = quorum.WaitQueue, time.Second, time.Second
+		if repeated {
+			s.NoteRepeat(r)
+		}
+		_, err := s.Acquire(batch.WithOrigin(t.Context(), origin), r)
+		if !errors.Is(err, batch.ErrSurplus) || quorum.OutcomeOf(err) != quorum.OutcomeContended {
+			t.Fatalf("repeated = %v: Acquire = %v, want a rejection as surplus", repeated, err)
+		}
+		marker := reflect.New(reflect.TypeOf(quorum.Undelivered(err))) // the type is not exported
+		if undelivered := errors.As(err, marker.Interface()); undelivered == repeated {
+			t.Errorf("repeated = %v: undelivered = %v", repeated, undelivered)
+		}
 	}
 }

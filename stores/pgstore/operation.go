@@ -76,6 +76,7 @@ func (s *Store) do(ctx context.Context, o *operation) (quorum.Grant, error) {
 		a, err = s.batcher.Do(ctx, o.Key, o)
 	}
 	if errors.Is(err, batch.ErrSurplus) { // a failure would look like an outage
+		_, err = s.duplicates.qualify(o, a, quorum.Undelivered(err))
 		return quorum.Grant{}, fmt.Errorf("%w: %w", &quorum.RefusedError{Outcome: quorum.OutcomeContended}, err)
 	}
 	return s.finish(ctx, o, a, err)

@@ -22,12 +22,16 @@ type droppingStore struct {
 	dropped atomic.Int32
 }
 
+func rejectedAsSurplus(cause error) error {
+	return errors.Join(&quorum.RefusedError{Outcome: quorum.OutcomeContended}, cause)
+}
+
 func (s *droppingStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
 	if s.hung.Load() {
 		time.Sleep(batch.Stalled(r.Limit))
 		if batch.OriginOf(ctx).IsAbandoned() {
 			s.dropped.Add(1)
-			return quorum.Grant{}, errors.Join(&quorum.RefusedError{Outcome: quorum.OutcomeContended}, batch.ErrSurplus)
+			return quorum.Grant{}, rejectedAsSurplus(quorum.Undelivered(batch.ErrSurplus))
 		}
 	}
 	return s.Spoiled.Acquire(ctx, r)
@@ -83,6 +87,50 @@ func TestDroppedAcquisitionDoesNotMakeAHungStoreLookHealthy(t *testing.T) {
 			t.Error("no acquisition was dropped")
 		}
 	})
+}
+
+// scriptedRejections rejects acquisitions with the given errors, and repeats the last one.
+type scriptedRejections struct {
+	quorum.Store
+	errs               []error
+	acquires, releases atomic.Int32
+}
+
+func (s *scriptedRejections) Acquire(context.Context, quorum.Request) (quorum.Grant, error) {
+	n := int(s.acquires.Add(1))
+	s.releases.Store(0)
+	return quorum.Grant{}, s.errs[min(n, len(s.errs))-1]
+}
+
+func (s *scriptedRejections) Release(context.Context, quorum.Request) error {
+	s.releases.Add(1)
+	return nil
+}
+
+// On a hung server, a needless release would delay Close and make it fail.
+func TestDroppedAcquisitionIsReleasedOnlyIfAnotherRequestMayHaveLeftState(t *testing.T) {
+	unsent := rejectedAsSurplus(quorum.Undelivered(batch.ErrSurplus))
+	queued := &quorum.RefusedError{Outcome: quorum.OutcomeContended, Ticket: 1}
+	for name, test := range map[string]struct {
+		errs     []error
+		releases int32
+	}{
+		"nothing was sent":       {[]error{unsent}, 0},
+		"the owner was queued":   {[]error{queued, unsent}, 1},
+		"a duplicate may arrive": {[]error{rejectedAsSurplus(batch.ErrSurplus)}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &scriptedRejections{Store: remoteServers(1)[0], errs: test.errs}
+			locks, _ := storetest.NewProcess(t, []quorum.Store{store})
+			if _, err := locks.Acquire(t.Context(), "k", quorum.Wait(5*time.Second)); !errors.Is(err, quorum.ErrHeld) {
+				t.Errorf("%s: Acquire returned %v, want ErrHeld", name, err)
+			}
+			synctest.Wait()
+			if got := store.releases.Load(); got != test.releases {
+				t.Errorf("%s: %d releases followed the last acquisition, want %d", name, got, test.releases)
+			}
+		})
+	}
 }
 
 // fillSlots makes a single attempt for each of the free slots.
