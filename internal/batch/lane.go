@@ -12,7 +12,7 @@ import (
 // the first is [Overdue] or the store has an idle connection. It is safe for concurrent use. Its fields must
 // not change after the first call to Do.
 type Lane[Q, R any] struct {
-	// Send, MaxSize and Compatible are as in [Batcher].
+	// Send, MaxSize and Compatible are as in [Batcher]. Send must also call [Connected].
 	Send       func(ctx context.Context, calls []*Call[Q, R])
 	MaxSize    int
 	Compatible func(first, next Q) bool
@@ -55,7 +55,8 @@ type laneFlight[Q, R any] struct {
 	waitEnded <-chan struct{} // [Origin.WaitEnded] of the repeated calls
 }
 
-// Do is like [Batcher.Do].
+// Do is like [Batcher.Do], but outlasts ctx while its batch has no connection, at most until the other calls
+// of that batch end. The error from Send then shows that the request was not delivered and needs no release.
 func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{}), early: make(chan R, 1)}
 	l.update(func() {
@@ -71,11 +72,16 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	case response := <-c.early:
 		return response, nil
 	case <-ctx.Done():
-		if sentAlone := l.abandon(c); !sentAlone {
-			var zero R
+		var zero R
+		f := l.abandon(c)
+		if f == nil {
 			return zero, ctx.Err()
 		}
-		<-c.done // Send has ctx, and its error says whether the request was delivered
+		select {
+		case <-c.done:
+		case <-f.connected:
+			return zero, ctx.Err()
+		}
 	}
 	return c.Response, c.Err
 }
@@ -114,16 +120,16 @@ func (l *Lane[Q, R]) ClaimSecond(ctx context.Context) (done func()) {
 	return func() { l.update(func() { l.claims-- }) }
 }
 
-// abandon removes c from the queue, or cancels its batch if no other caller waits for it.
-func (l *Lane[Q, R]) abandon(c *Call[Q, R]) (sentAlone bool) {
+// abandon removes c from the queue, or cancels its batch if no other caller waits for it. It returns
+// that batch, or nil.
+func (l *Lane[Q, R]) abandon(c *Call[Q, R]) (f *flight[Q, R]) {
 	l.update(func() {
 		l.queue = slices.DeleteFunc(l.queue, func(queued *Call[Q, R]) bool { return queued == c })
-		if c.flight != nil {
-			c.flight.leave()
-			sentAlone = len(c.flight.calls) == 1
+		if f = c.flight; f != nil {
+			f.leave()
 		}
 	})
-	return sentAlone
+	return f
 }
 
 // update calls change with l.mu held, and then sends the calls that need not wait any longer.
@@ -210,6 +216,7 @@ func (l *Lane[Q, R]) start(except []*Call[Q, R]) {
 	l.dropUnneeded()
 	f := &laneFlight[Q, R]{began: time.Now()}
 	if f.flight, l.queue = split(l.queue, except, l.MaxSize, nil, l.Compatible); f.flight != nil {
+		f.watchConnection()
 		f.repeatable = l.Repeat != nil && len(f.calls) > 1
 		l.active, l.settled = append(l.active, f), false
 		go l.run(f, l.Send) // exits with Send, whose context is canceled when the last caller of the batch returns

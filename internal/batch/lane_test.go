@@ -304,3 +304,42 @@ func TestLaneDoesNotRetainAStalledBatch(t *testing.T) {
 		runtime.KeepAlive(lane)
 	})
 }
+
+func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T) {
+	errNoConnection := errors.New("no connection")
+	for _, test := range []struct {
+		connects, returns time.Duration
+		want              error
+	}{
+		{0, time.Second, context.DeadlineExceeded},
+		{2 * time.Second, 2 * time.Second, context.DeadlineExceeded},
+		{time.Hour, 3 * time.Second, errNoConnection},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(ctx context.Context, calls []*batch.Call[int, int]) {
+				select {
+				case <-time.After(test.connects):
+					batch.Connected(ctx)
+					<-ctx.Done()
+				case <-ctx.Done():
+					calls[0].Err, calls[1].Err = errNoConnection, errNoConnection
+				}
+			}}
+			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("early", "late")}
+			call := func(key string, timeout time.Duration) error {
+				ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), timeout)
+				defer cancel()
+				_, err := lane.Do(ctx, key, 0)
+				return err
+			}
+			var late sync.WaitGroup
+			defer late.Wait()
+			late.Go(func() { _ = call("late", 3*time.Second) })
+			began := time.Now()
+			err := call("early", time.Second)
+			if took := time.Since(began); !errors.Is(err, test.want) || took != test.returns {
+				t.Errorf("connection after %v: Do = %v after %v, want %v after %v", test.connects, err, took, test.want, test.returns)
+			}
+		})
+	}
+}

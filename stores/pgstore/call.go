@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -104,6 +105,7 @@ func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) erro
 		return quorum.Undelivered(fmt.Errorf("connect: %w", err))
 	}
 	defer c.done()
+	batch.Connected(ctx)
 	ctx, end := s.statementContext(ctx, q.graceful)
 	defer end()
 	ctx, cancel := request.Bound(ctx, limit)

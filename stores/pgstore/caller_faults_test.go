@@ -4,13 +4,16 @@ package pgstore_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
@@ -58,4 +61,33 @@ func passLockedRow(t *testing.T, s *pgstore.Store, schema string, origin batch.O
 	if err := s.Release(ctx, free); err != nil {
 		t.Errorf("Release of that slot = %v", err)
 	}
+}
+
+// An unknown outcome would need a release, for which Close would wait in vain.
+func TestCallersRequestsThatGetNoConnectionAreUndelivered(t *testing.T) {
+	t.Parallel()
+	frozen := testserver.NewProxy(t, shared(t).Addr)
+	frozen.Silence()
+	defer frozen.Resume()
+	s, err := pgstore.New("a", pool(t, "postgres://postgres@"+frozen.Addr+"/postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	keys := []string{"k#1", "k#2", "k#3", "k#4"}
+	origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(keys...)}
+	var all sync.WaitGroup
+	for _, key := range keys {
+		all.Go(func() {
+			r := newRequest(key, owner())
+			r.Limit = 2 * time.Second
+			ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), r.Limit)
+			defer cancel()
+			_, err := s.Acquire(ctx, r)
+			if quorum.OutcomeOf(err) != quorum.OutcomeUndelivered || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Acquire of %s = %v, want a timeout that is undelivered", key, err)
+			}
+		})
+	}
+	all.Wait()
 }
