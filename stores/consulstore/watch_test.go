@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,8 +107,13 @@ func TestWatchFailsWhenServerStops(t *testing.T) {
 // TestWokenWaiterAcquiresInTwoRoundTrips checks that a woken waiter gets its vote in two round trips.
 func TestWokenWaiterAcquiresInTwoRoundTrips(t *testing.T) {
 	s, node := fresh(t)
-	c, requests := countedClient(t, node.Addr)
-	waiter := store(t, c)
+	var requests atomic.Int64
+	waiter := intercepted(t, node, func(r *http.Request) (*http.Response, error) {
+		if ofWatch := r.URL.Query().Has("index"); !ofWatch { // the new vote makes the watch query again
+			requests.Add(1)
+		}
+		return nil, nil
+	})
 	holder := voteRequest("k", owner())
 	mustAcquire(t, s, holder)
 	_, err := waiter.Acquire(t.Context(), voteRequest("k", owner()))
@@ -115,10 +121,10 @@ func TestWokenWaiterAcquiresInTwoRoundTrips(t *testing.T) {
 	wakes := watch(t, waiter, "k")
 	mustRelease(t, s, holder)
 	wantWake(t, wakes, quorum.WakeChanged)
-	before := requests.n.Load()
+	before := requests.Load()
 	mustAcquire(t, waiter, voteRequest("k", owner()))
-	if n := requests.n.Load() - before; n > 4 { // one may be the watch's next query
-		t.Errorf("the waiter made %d requests after the notification, want at most 4", n)
+	if n := requests.Load() - before; n > 3 {
+		t.Errorf("the waiter made %d requests after the notification, want at most 3", n)
 	}
 }
 
