@@ -80,7 +80,7 @@ type flight[Q, R any] struct {
 	cancel  context.CancelFunc
 	waiting int // callers that have not given up; guarded by the mutex of the queue
 
-	connected <-chan struct{} // only in a Lane; see Connected
+	connection *connection // only in a Lane; see Connected
 }
 
 // leave records that a caller has given up, and cancels f after the last one.

@@ -55,8 +55,8 @@ type laneFlight[Q, R any] struct {
 	waitEnded <-chan struct{} // [Origin.WaitEnded] of the repeated calls
 }
 
-// Do is like [Batcher.Do], but outlasts ctx while its batch has no connection, at most until the other calls
-// of that batch end. The error from Send then shows that the request was not delivered and needs no release.
+// Do is like [Batcher.Do], but outlasts ctx while its batch has no connection, at most until the latest
+// deadline in that batch. [ErrNoConnection] then shows that the request needs no release.
 func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{}), early: make(chan R, 1)}
 	l.update(func() {
@@ -73,15 +73,13 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		return response, nil
 	case <-ctx.Done():
 		var zero R
-		f := l.abandon(c)
-		if f == nil {
+		switch f := l.abandon(c); {
+		case f == nil:
 			return zero, ctx.Err()
+		case len(f.calls) > 1:
+			return zero, f.awaitConnection(ctx.Err())
 		}
-		select {
-		case <-c.done:
-		case <-f.connected:
-			return zero, ctx.Err()
-		}
+		<-c.done // Send has ctx, and its error says whether the request was delivered
 	}
 	return c.Response, c.Err
 }

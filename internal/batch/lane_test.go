@@ -306,24 +306,19 @@ func TestLaneDoesNotRetainAStalledBatch(t *testing.T) {
 }
 
 func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T) {
-	errNoConnection := errors.New("no connection")
 	for _, test := range []struct {
 		connects, returns time.Duration
-		want              error
+		unsent            bool
 	}{
-		{0, time.Second, context.DeadlineExceeded},
-		{2 * time.Second, 2 * time.Second, context.DeadlineExceeded},
-		{time.Hour, 3 * time.Second, errNoConnection},
+		{0, time.Second, false},
+		{2 * time.Second, 2 * time.Second, false},
+		{time.Hour, 3 * time.Second, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(ctx context.Context, calls []*batch.Call[int, int]) {
-				select {
-				case <-time.After(test.connects):
-					batch.Connected(ctx)
-					<-ctx.Done()
-				case <-ctx.Done():
-					calls[0].Err, calls[1].Err = errNoConnection, errNoConnection
-				}
+			permission := make(chan error)
+			lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(ctx context.Context, _ []*batch.Call[int, int]) {
+				time.Sleep(test.connects) // like a driver that ignores ctx during the handshake
+				permission <- batch.Connected(ctx)
 			}}
 			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("early", "late")}
 			call := func(key string, timeout time.Duration) error {
@@ -337,8 +332,11 @@ func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T
 			late.Go(func() { _ = call("late", 3*time.Second) })
 			began := time.Now()
 			err := call("early", time.Second)
-			if took := time.Since(began); !errors.Is(err, test.want) || took != test.returns {
-				t.Errorf("connection after %v: Do = %v after %v, want %v after %v", test.connects, err, took, test.want, test.returns)
+			if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took != test.returns {
+				t.Errorf("connection after %v: Do = %v after %v, want a timeout after %v", test.connects, err, took, test.returns)
+			}
+			if refusal := <-permission; errors.Is(err, batch.ErrNoConnection) != test.unsent || (refusal != nil) != test.unsent {
+				t.Errorf("connection after %v: Do = %v and Connected = %v, want unsent = %v", test.connects, err, refusal, test.unsent)
 			}
 		})
 	}

@@ -105,7 +105,9 @@ func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) erro
 		return quorum.Undelivered(fmt.Errorf("connect: %w", err))
 	}
 	defer c.done()
-	batch.Connected(ctx)
+	if err := batch.Connected(ctx); err != nil {
+		return err // sendFor marks it as undelivered
+	}
 	ctx, end := s.statementContext(ctx, q.graceful)
 	defer end()
 	ctx, cancel := request.Bound(ctx, limit)

@@ -43,21 +43,13 @@ func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation)
 	lane := s.laneOf(ctx, caller, o)
 	for {
 		a, err := lane.Do(ctx, o.Key, o)
+		if errors.Is(err, batch.ErrNoConnection) {
+			return a, quorum.Undelivered(err)
+		}
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
-			return a, asTimeout(ctx, err)
+			return a, err
 		}
 	}
-}
-
-// asTimeout corrects the error of a batch that was canceled because all of its calls had timed out.
-func asTimeout(ctx context.Context, err error) error {
-	if !errors.Is(err, context.Canceled) || ctx.Err() != context.DeadlineExceeded {
-		return err
-	}
-	if quorum.OutcomeOf(err) == quorum.OutcomeUndelivered {
-		return quorum.Undelivered(ctx.Err())
-	}
-	return ctx.Err()
 }
 
 // hasSpare reports whether another request would leave the pool at its size, or at two connections. A

@@ -4,9 +4,13 @@ package pgstore_test
 
 import (
 	"context"
+	"database/sql"
+	"database/sql/driver"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -90,4 +94,53 @@ func TestCallersRequestsThatGetNoConnectionAreUndelivered(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// slowHandshake ignores its context while it connects, as lib/pq does. No batch may reach it.
+type slowHandshake struct {
+	driver.Conn
+	t *testing.T
+}
+
+func (slowHandshake) Driver() driver.Driver { return nil }
+func (slowHandshake) Close() error          { return nil }
+
+func (h slowHandshake) Connect(context.Context) (driver.Conn, error) {
+	time.Sleep(time.Hour)
+	return h, nil
+}
+
+func (h slowHandshake) QueryContext(_ context.Context, text string, _ []driver.NamedValue) (driver.Rows, error) {
+	if strings.Contains(text, "batch_v2") {
+		h.t.Error("an undelivered batch was sent")
+	}
+	return nil, errors.ErrUnsupported
+}
+
+func TestCallersRequestsReturnIfTheDriverIgnoresTheirTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := sql.OpenDB(slowHandshake{t: t})
+		defer db.Close()
+		s, err := pgstore.NewDB("a", db)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		keys := []string{"k#1", "k#2"}
+		origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(keys...)}
+		var all sync.WaitGroup
+		for _, key := range keys {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), time.Second)
+				defer cancel()
+				began := time.Now()
+				_, err := s.Acquire(ctx, newRequest(key, owner()))
+				if took := time.Since(began); took != time.Second || quorum.OutcomeOf(err) != quorum.OutcomeUndelivered {
+					t.Errorf("Acquire of %s = %v after %v, want it undelivered after 1s", key, err, took)
+				}
+			})
+		}
+		all.Wait()
+		time.Sleep(5 * time.Hour) // until all handshakes have ended
+	})
 }
