@@ -19,7 +19,7 @@ func Apply(rec *Record, state *KeyState, req core.Request, now Time) core.Respon
 
 // ApplyWithWakes is like Apply, but also returns the notifications for the key's watchers, in order.
 func ApplyWithWakes(rec *Record, state *KeyState, req core.Request, now Time) (core.Response, []core.Wake) {
-	c := call{rec: rec, state: state, req: &req, now: now}
+	c := call{rec: rec, state: state, req: req, now: now}
 	a := c.execute()
 	if c.settled {
 		c.assignTurns()
@@ -31,7 +31,7 @@ func ApplyWithWakes(rec *Record, state *KeyState, req core.Request, now Time) (c
 }
 
 func (c *call) execute() core.Response {
-	rec, req, now := c.rec, c.req, c.now
+	rec, req, now := c.rec, &c.req, c.now
 	switch req.Verb {
 	case core.Release:
 		return c.release()
@@ -73,7 +73,7 @@ func OfRecord(v core.Verb) bool { return v >= core.ReadStep }
 type call struct {
 	rec   *Record
 	state *KeyState
-	req   *core.Request
+	req   core.Request // a pointer would move the request to the heap
 	now   Time
 
 	settled bool // expired state has been removed from the key
@@ -93,7 +93,7 @@ func (c *call) settle(maxTTL time.Duration) {
 // floor's limit is relative to the clock and the base. It must not be relative to the step,
 // because a floor advances the step, and repeated requests could then exhaust the tokens.
 func (c *call) outOfRange() string {
-	r := c.req
+	r := &c.req
 	maxFloor := min(max(c.now.step()<<core.StepBits, c.rec.Base)+core.FloorReach, core.TokenLimit-1)
 	switch {
 	case r.TTL <= 0 || r.TTL > r.MaxTTL:
@@ -117,7 +117,7 @@ func validQueueFields(r *core.Request) bool {
 }
 
 func (c *call) acquire() core.Response {
-	r := c.req
+	r := &c.req
 	own := c.state.vote(r.Owner.ID)
 	switch {
 	case c.rec.Standing == Quarantined && c.needsNewToken():
@@ -236,7 +236,7 @@ func (c *call) extend() core.Response {
 // release removes the owner's vote and queue entry. It also accepts clients of a set that the
 // store has left, because they can remove only their own state.
 func (c *call) release() core.Response {
-	r := c.req
+	r := &c.req
 	maxTTL := max(r.MaxTTL, 0)
 	if c.rec.hasSet(r.Set) && maxTTL > 0 {
 		c.rec.settle(maxTTL, c.now)

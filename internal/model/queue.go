@@ -137,7 +137,7 @@ func (c *call) newTicket() int64 {
 // wait executes an Acquire that may join the queue. WaitTake is granted if it is the owner's turn;
 // WaitQueue is never granted.
 func (c *call) wait(own *Vote) core.Response {
-	n, r := c.state, c.req
+	n, r := c.state, &c.req
 	ticket := r.Ticket
 	if i := n.queueIndex(r.Owner.ID); ticket == 0 && i >= 0 {
 		ticket = n.Queue[i].Ticket

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 )
 
@@ -88,6 +89,14 @@ func (m *memory) restart(keep bool) {
 		m.record = model.Record{Member: m.member}
 	}
 	m.record.Restart(m.run())
+}
+
+// Apply implements modelstore.Applier.
+func (m *memory) Apply(req core.Request) (response core.Response, wakes []core.Wake) {
+	_ = m.Update(context.Background(), req.Key, func(rec *model.Record, state *model.KeyState, now model.Time) { // never fails
+		response, wakes = model.ApplyWithWakes(rec, state, req, now)
+	})
+	return response, wakes
 }
 
 // Update implements modelstore.Backend: f may change the record and a name.

@@ -185,6 +185,19 @@ func TestSweepKeepsHeldKeys(t *testing.T) {
 	}
 }
 
+func TestExtendDoesNotAllocate(t *testing.T) {
+	s, r := memstore.New("a"), request("k", 1)
+	acquire(t, s, r)
+	allocs := testing.AllocsPerRun(1000, func() {
+		if _, err := s.Extend(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocs > 0 {
+		t.Errorf("Extend makes %v allocations, want 0", allocs)
+	}
+}
+
 func BenchmarkAcquireRelease(b *testing.B) {
 	s := memstore.New("a")
 	ctx, r := context.Background(), request("k", 1)
