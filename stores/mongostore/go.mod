@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270102172234-a0a604666617
+	github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 
