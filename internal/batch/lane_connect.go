@@ -3,39 +3,48 @@ package batch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 )
 
-// ErrNoConnection means that a call's batch was not sent and never will be. It says nothing about a repeat.
+// ErrNoConnection means that a call's context is done, and that its batch was not sent and never will be. It says
+// nothing about a repeat.
 var ErrNoConnection = errors.New("no connection")
 
-// connection decides once whether a batch may be sent: either Send connects first, or the callers give up first.
-// They do not wait for Send, because some drivers ignore its context during the handshake.
+// connectEvent is what ends a batch's wait for a connection.
+type connectEvent int
+
+const (
+	connected    connectEvent = iota // the batch may be sent
+	sendReturned                     // the calls have their results, and the batch's context did not cause them
+	givenUp                          // the batch's context is done
+)
+
+// connection decides once whether a batch may be sent. Callers that give up do not wait for Send, because some
+// drivers ignore its context during the handshake.
 type connection struct {
 	once    sync.Once
 	decided chan struct{}
-	err     error // nil if the batch may be sent
+	first   connectEvent
 }
 
 // decide returns the argument of its first call.
-func (c *connection) decide(err error) error {
+func (c *connection) decide(event connectEvent) connectEvent {
 	c.once.Do(func() {
-		c.err = err
+		c.first = event
 		close(c.decided)
 	})
-	return c.err
+	return c.first
 }
 
 type connectionKey struct{}
 
-// Connected reports that the batch of a [Lane] that has the context ctx is about to reach the server. If it
-// returns an error, the batch must not be sent. It returns nil for other contexts.
-func Connected(ctx context.Context) error {
+// Connected records that the batch of a [Lane] that has the context ctx is about to reach the server. If it
+// returns false, ctx is done and the batch must not be sent. It returns true for other contexts.
+func Connected(ctx context.Context) (maySend bool) {
 	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {
-		return c.decide(nil)
+		return c.decide(connected) == connected
 	}
-	return nil
+	return true
 }
 
 // watchConnection lets [Connected] find f. A single call needs no such signal, because it waits for Send.
@@ -46,15 +55,19 @@ func (f *flight[Q, R]) watchConnection() {
 	}
 }
 
-// awaitConnection waits until f connects or ends, and returns the error of a caller that has given up for cause.
-func (f *flight[Q, R]) awaitConnection(cause error) error {
+// noteSendReturned lets callers that have given up report why f could not connect. Once the batch's context is
+// done, that error may be another caller's cancellation.
+func (f *flight[Q, R]) noteSendReturned() {
+	if f.connection != nil && f.ctx.Err() == nil {
+		f.connection.decide(sendReturned)
+	}
+}
+
+// awaitConnection waits until f connects or ends.
+func (f *flight[Q, R]) awaitConnection() connectEvent {
 	select {
 	case <-f.connection.decided:
 	case <-f.ctx.Done():
 	}
-	unsent := fmt.Errorf("%w: %w", ErrNoConnection, cause)
-	if decision := f.connection.decide(unsent); decision != nil {
-		return unsent
-	}
-	return cause
+	return f.connection.decide(givenUp)
 }

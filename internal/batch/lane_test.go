@@ -308,14 +308,14 @@ func TestLaneDoesNotRetainAStalledBatch(t *testing.T) {
 func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T) {
 	for _, test := range []struct {
 		connects, returns time.Duration
-		unsent            bool
+		want              error
 	}{
-		{0, time.Second, false},
-		{2 * time.Second, 2 * time.Second, false},
-		{time.Hour, 3 * time.Second, true},
+		{0, time.Second, context.DeadlineExceeded},
+		{2 * time.Second, 2 * time.Second, context.DeadlineExceeded},
+		{time.Hour, 3 * time.Second, batch.ErrNoConnection},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			permission := make(chan error)
+			permission := make(chan bool)
 			lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(ctx context.Context, _ []*batch.Call[int, int]) {
 				time.Sleep(test.connects) // like a driver that ignores ctx during the handshake
 				permission <- batch.Connected(ctx)
@@ -332,12 +332,34 @@ func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T
 			late.Go(func() { _ = call("late", 3*time.Second) })
 			began := time.Now()
 			err := call("early", time.Second)
-			if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took != test.returns {
-				t.Errorf("connection after %v: Do = %v after %v, want a timeout after %v", test.connects, err, took, test.returns)
+			if took := time.Since(began); !errors.Is(err, test.want) || took != test.returns {
+				t.Errorf("connection after %v: Do = %v after %v, want %v after %v", test.connects, err, took, test.want, test.returns)
 			}
-			if refusal := <-permission; errors.Is(err, batch.ErrNoConnection) != test.unsent || (refusal != nil) != test.unsent {
-				t.Errorf("connection after %v: Do = %v and Connected = %v, want unsent = %v", test.connects, err, refusal, test.unsent)
+			if maySend := <-permission; maySend == errors.Is(err, batch.ErrNoConnection) {
+				t.Errorf("connection after %v: Do = %v, but Connected = %v", test.connects, err, maySend)
 			}
 		})
 	}
+}
+
+func TestLaneCallThatOutlastsItsContextGetsTheErrorOfSend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rejection := errors.New("too many clients")
+		lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(_ context.Context, calls []*batch.Call[int, int]) {
+			time.Sleep(2 * time.Second)
+			calls[0].Err, calls[1].Err = rejection, rejection
+		}}
+		origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("early", "late")}
+		var all sync.WaitGroup
+		for key, timeout := range map[string]time.Duration{"early": time.Second, "late": 3 * time.Second} {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), timeout)
+				defer cancel()
+				if _, err := lane.Do(ctx, key, 0); !errors.Is(err, rejection) {
+					t.Errorf("the %s call returned %v, want %v", key, err, rejection)
+				}
+			})
+		}
+		all.Wait()
+	})
 }

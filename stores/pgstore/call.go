@@ -102,11 +102,11 @@ func (s *Store) send(ctx context.Context, limit time.Duration, q query) error {
 func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) error {
 	c, err := s.connect(ctx, limit)
 	if err != nil {
-		return quorum.Undelivered(fmt.Errorf("connect: %w", err))
+		return notConnected(err)
 	}
 	defer c.done()
-	if err := batch.Connected(ctx); err != nil {
-		return err // sendFor marks it as undelivered
+	if maySend := batch.Connected(ctx); !maySend {
+		return notConnected(ctx.Err())
 	}
 	ctx, end := s.statementContext(ctx, q.graceful)
 	defer end()

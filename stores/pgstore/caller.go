@@ -44,7 +44,7 @@ func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation)
 	for {
 		a, err := lane.Do(ctx, o.Key, o)
 		if errors.Is(err, batch.ErrNoConnection) {
-			return a, quorum.Undelivered(err)
+			return a, notConnected(ctx.Err())
 		}
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
 			return a, err

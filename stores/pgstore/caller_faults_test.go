@@ -7,6 +7,9 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -96,10 +99,10 @@ func TestCallersRequestsThatGetNoConnectionAreUndelivered(t *testing.T) {
 	all.Wait()
 }
 
-// slowHandshake ignores its context while it connects, as lib/pq does. No batch may reach it.
+// slowHandshake ignores its context while it connects, as lib/pq does.
 type slowHandshake struct {
 	driver.Conn
-	t *testing.T
+	onBatch func()
 }
 
 func (slowHandshake) Driver() driver.Driver { return nil }
@@ -112,14 +115,14 @@ func (h slowHandshake) Connect(context.Context) (driver.Conn, error) {
 
 func (h slowHandshake) QueryContext(_ context.Context, text string, _ []driver.NamedValue) (driver.Rows, error) {
 	if strings.Contains(text, "batch_v2") {
-		h.t.Error("an undelivered batch was sent")
+		h.onBatch()
 	}
 	return nil, errors.ErrUnsupported
 }
 
 func TestCallersRequestsReturnIfTheDriverIgnoresTheirTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db := sql.OpenDB(slowHandshake{t: t})
+		db := sql.OpenDB(slowHandshake{onBatch: func() { t.Error("an undelivered batch was sent") }})
 		defer db.Close()
 		s, err := pgstore.NewDB("a", db)
 		if err != nil {
@@ -143,4 +146,73 @@ func TestCallersRequestsReturnIfTheDriverIgnoresTheirTimeout(t *testing.T) {
 		all.Wait()
 		time.Sleep(5 * time.Hour) // until all handshakes have ended
 	})
+}
+
+// silentServer never completes a handshake.
+type silentServer struct{}
+
+func (silentServer) Driver() driver.Driver { return nil }
+
+func (silentServer) Connect(ctx context.Context) (driver.Conn, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestCallersRequestsWithoutAConnectionFailLikeSingleOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := sql.OpenDB(silentServer{})
+		defer db.Close()
+		s, err := pgstore.NewDB("a", db)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		cancelAfter := map[string]time.Duration{"canceled first": time.Second / 2, "times out": time.Hour, "canceled last": 2 * time.Second}
+		timeouts := map[string]time.Duration{"canceled first": time.Minute, "times out": time.Second, "canceled last": time.Minute}
+		acquire := func(origin batch.Origin, key string) error {
+			ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), timeouts[key])
+			defer cancel()
+			defer time.AfterFunc(cancelAfter[key], cancel).Stop()
+			_, err := s.Acquire(ctx, newRequest(key, owner()))
+			return err
+		}
+		keys := slices.Collect(maps.Keys(timeouts))
+		together := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(keys...)}
+		var all sync.WaitGroup
+		for _, key := range keys {
+			all.Go(func() {
+				got, want := acquire(together, key), acquire(batch.Origin{Caller: new(batch.Caller)}, key)
+				if got == nil || fmt.Sprint(got) != fmt.Sprint(want) {
+					t.Errorf("Acquire in a batch = %v, want %v", got, want)
+				}
+			})
+		}
+		all.Wait()
+		time.Sleep(time.Hour) // until all handshakes have ended
+	})
+}
+
+// The handshake ends exactly at the deadline, so each round may see these events in another order.
+func TestTimeoutIsNotReportedAsAnotherRequestsCancellation(t *testing.T) {
+	for round := 0; round < 200 && !t.Failed(); round++ {
+		synctest.Test(t, func(t *testing.T) {
+			db := sql.OpenDB(slowHandshake{onBatch: func() {}})
+			defer db.Close()
+			s, err := pgstore.NewDB("a", db)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("k#1", "k#2")}
+			ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), time.Hour)
+			defer cancel()
+			other, cancelOther := context.WithCancel(ctx)
+			time.AfterFunc(time.Second, cancelOther)
+			go func() { _, _ = s.Acquire(other, newRequest("k#1", owner())) }() // exits by the deadline
+			if _, err := s.Acquire(ctx, newRequest("k#2", owner())); errors.Is(err, context.Canceled) {
+				t.Errorf("Acquire = %v, want a timeout", err)
+			}
+			time.Sleep(5 * time.Hour) // until all handshakes have ended
+		})
+	}
 }
