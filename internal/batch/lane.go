@@ -73,19 +73,13 @@ func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 		return response, nil
 	case <-ctx.Done():
 		var zero R
-		f := l.abandon(c)
-		if f == nil {
+		switch f := l.abandon(c); {
+		case f == nil:
 			return zero, ctx.Err()
+		case f.connection != nil:
+			return zero, cmp.Or(f.awaitConnection(), ctx.Err())
 		}
-		if f.connection != nil {
-			switch f.awaitConnection() {
-			case connected:
-				return zero, ctx.Err()
-			case givenUp:
-				return zero, ErrNoConnection
-			}
-		}
-		<-c.done // Send has returned or has ctx, and its error says whether the request was delivered
+		<-c.done // Send has ctx, and its error says whether the request was delivered
 	}
 	return c.Response, c.Err
 }
@@ -252,7 +246,6 @@ func (l *Lane[Q, R]) awaitsReaction(f *laneFlight[Q, R]) bool {
 
 func (l *Lane[Q, R]) run(f *laneFlight[Q, R], send func(context.Context, []*Call[Q, R])) {
 	send(f.ctx, f.calls)
-	f.noteSendReturned()
 	l.update(func() {
 		f.resolve()
 		l.returnLoan()

@@ -10,30 +10,21 @@ import (
 // nothing about a repeat.
 var ErrNoConnection = errors.New("no connection")
 
-// connectEvent is what ends a batch's wait for a connection.
-type connectEvent int
-
-const (
-	connected    connectEvent = iota // the batch may be sent
-	sendReturned                     // the calls have their results, and the batch's context did not cause them
-	givenUp                          // the batch's context is done
-)
-
-// connection decides once whether a batch may be sent. Callers that give up do not wait for Send, because some
-// drivers ignore its context during the handshake.
+// connection decides once whether a batch may be sent: either Send connects first, or the callers give up first.
+// They do not wait for Send, because some drivers ignore its context during the handshake.
 type connection struct {
 	once    sync.Once
 	decided chan struct{}
-	first   connectEvent
+	err     error // nil if the batch may be sent
 }
 
 // decide returns the argument of its first call.
-func (c *connection) decide(event connectEvent) connectEvent {
+func (c *connection) decide(err error) error {
 	c.once.Do(func() {
-		c.first = event
+		c.err = err
 		close(c.decided)
 	})
-	return c.first
+	return c.err
 }
 
 type connectionKey struct{}
@@ -42,7 +33,7 @@ type connectionKey struct{}
 // returns false, ctx is done and the batch must not be sent. It returns true for other contexts.
 func Connected(ctx context.Context) (maySend bool) {
 	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {
-		return c.decide(connected) == connected
+		return c.decide(nil) == nil
 	}
 	return true
 }
@@ -55,19 +46,12 @@ func (f *flight[Q, R]) watchConnection() {
 	}
 }
 
-// noteSendReturned lets callers that have given up report why f could not connect. Once the batch's context is
-// done, that error may be another caller's cancellation.
-func (f *flight[Q, R]) noteSendReturned() {
-	if f.connection != nil && f.ctx.Err() == nil {
-		f.connection.decide(sendReturned)
-	}
-}
-
-// awaitConnection waits until f connects or ends.
-func (f *flight[Q, R]) awaitConnection() connectEvent {
+// awaitConnection waits until f connects, and returns ErrNoConnection if f ends first. It never returns the error
+// of Send, which would make a call that was canceled earlier look like an outage.
+func (f *flight[Q, R]) awaitConnection() error {
 	select {
 	case <-f.connection.decided:
 	case <-f.ctx.Done():
 	}
-	return f.connection.decide(givenUp)
+	return f.connection.decide(ErrNoConnection)
 }

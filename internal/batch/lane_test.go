@@ -342,7 +342,7 @@ func TestLaneCallOutlastsItsContextOnlyWhileItsBatchHasNoConnection(t *testing.T
 	}
 }
 
-func TestLaneCallThatOutlastsItsContextGetsTheErrorOfSend(t *testing.T) {
+func TestLaneReportsAFailedConnectionOnlyToCallsThatStillWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rejection := errors.New("too many clients")
 		lane := &batch.Lane[int, int]{MaxSize: 2, Send: func(_ context.Context, calls []*batch.Call[int, int]) {
@@ -351,12 +351,13 @@ func TestLaneCallThatOutlastsItsContextGetsTheErrorOfSend(t *testing.T) {
 		}}
 		origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("early", "late")}
 		var all sync.WaitGroup
+		want := map[string]error{"early": batch.ErrNoConnection, "late": rejection}
 		for key, timeout := range map[string]time.Duration{"early": time.Second, "late": 3 * time.Second} {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), timeout)
 				defer cancel()
-				if _, err := lane.Do(ctx, key, 0); !errors.Is(err, rejection) {
-					t.Errorf("the %s call returned %v, want %v", key, err, rejection)
+				if _, err := lane.Do(ctx, key, 0); !errors.Is(err, want[key]) {
+					t.Errorf("the %s call returned %v, want %v", key, err, want[key])
 				}
 			})
 		}

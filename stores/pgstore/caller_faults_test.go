@@ -8,14 +8,14 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+	"io"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
@@ -148,48 +148,74 @@ func TestCallersRequestsReturnIfTheDriverIgnoresTheirTimeout(t *testing.T) {
 	})
 }
 
-// silentServer never completes a handshake.
-type silentServer struct{}
+// failingHandshake returns err after a delay, unless its context ends first.
+type failingHandshake struct {
+	delay time.Duration
+	err   error
+}
 
-func (silentServer) Driver() driver.Driver { return nil }
+func (failingHandshake) Driver() driver.Driver { return nil }
 
-func (silentServer) Connect(ctx context.Context) (driver.Conn, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
+func (h failingHandshake) Connect(ctx context.Context) (driver.Conn, error) {
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(h.delay):
+		return nil, h.err
+	}
 }
 
 func TestCallersRequestsWithoutAConnectionFailLikeSingleOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db := sql.OpenDB(silentServer{})
-		defer db.Close()
-		s, err := pgstore.NewDB("a", db)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close()
-		cancelAfter := map[string]time.Duration{"canceled first": time.Second / 2, "times out": time.Hour, "canceled last": 2 * time.Second}
-		timeouts := map[string]time.Duration{"canceled first": time.Minute, "times out": time.Second, "canceled last": time.Minute}
-		acquire := func(origin batch.Origin, key string) error {
-			ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), timeouts[key])
+	const afterTwoCalls = 1500 * time.Millisecond
+	for name, server := range map[string]failingHandshake{
+		"silent":           {time.Hour, io.EOF},
+		"closed":           {afterTwoCalls, io.EOF},
+		"connect timeout":  {afterTwoCalls, context.DeadlineExceeded},
+		"too many clients": {afterTwoCalls, &pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "53300"}},
+		"no permission":    {afterTwoCalls, &pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "42501"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { compareBatchWithSingleCalls(t, server) })
+		})
+	}
+}
+
+func compareBatchWithSingleCalls(t *testing.T, server driver.Connector) {
+	db := sql.OpenDB(server)
+	defer db.Close()
+	s, err := pgstore.NewDB("a", db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	calls := []struct {
+		key                  string
+		cancelAfter, timeout time.Duration
+	}{
+		{"canceled last", 30 * time.Second, time.Minute},
+		{"canceled first", time.Second / 2, time.Minute},
+		{"times out", time.Hour, time.Second},
+	}
+	together := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(calls[0].key, calls[1].key, calls[2].key)}
+	var all sync.WaitGroup
+	for _, call := range calls {
+		acquire := func(origin batch.Origin) error {
+			ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), origin), call.timeout)
 			defer cancel()
-			defer time.AfterFunc(cancelAfter[key], cancel).Stop()
-			_, err := s.Acquire(ctx, newRequest(key, owner()))
+			defer time.AfterFunc(call.cancelAfter, cancel).Stop()
+			_, err := s.Acquire(ctx, newRequest(call.key, owner()))
 			return err
 		}
-		keys := slices.Collect(maps.Keys(timeouts))
-		together := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(keys...)}
-		var all sync.WaitGroup
-		for _, key := range keys {
-			all.Go(func() {
-				got, want := acquire(together, key), acquire(batch.Origin{Caller: new(batch.Caller)}, key)
-				if got == nil || fmt.Sprint(got) != fmt.Sprint(want) {
-					t.Errorf("Acquire in a batch = %v, want %v", got, want)
-				}
-			})
-		}
-		all.Wait()
-		time.Sleep(time.Hour) // until all handshakes have ended
-	})
+		all.Go(func() {
+			got, want := acquire(together), acquire(batch.Origin{Caller: new(batch.Caller)})
+			if quorum.OutcomeOf(got) != quorum.OutcomeUndelivered || fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Errorf("Acquire in a batch = %v, want %v", got, want)
+			}
+		})
+		synctest.Wait()
+	}
+	all.Wait()
+	time.Sleep(2 * time.Hour) // until all handshakes have ended
 }
 
 // The handshake ends exactly at the deadline, so each round may see these events in another order.
