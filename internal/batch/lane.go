@@ -56,7 +56,7 @@ type laneFlight[Q, R any] struct {
 }
 
 // Do is like [Batcher.Do], but outlasts ctx while its batch has no connection, at most until the latest
-// deadline in that batch. [ErrNoConnection] then shows that the request needs no release.
+// deadline in that batch. [ErrNoConnection] then shows that the batch was not sent.
 func (l *Lane[Q, R]) Do(ctx context.Context, key string, request Q) (R, error) {
 	c := &Call[Q, R]{Request: request, ctx: ctx, key: key, done: make(chan struct{}), early: make(chan R, 1)}
 	l.update(func() {

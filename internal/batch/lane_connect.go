@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// ErrNoConnection means that a call's context is done, and that its batch was not sent and never will be. It says
-// nothing about a repeat.
+// ErrNoConnection means that a call's context is done, and that its batch was not sent and never will be. A copy
+// from [Lane.Repeat] may still have reached the server.
 var ErrNoConnection = errors.New("no connection")
 
 // connection decides once whether a batch may be sent: either Send connects first, or the callers give up first.
@@ -29,7 +29,7 @@ func (c *connection) decide(err error) error {
 
 type connectionKey struct{}
 
-// Connected records that the batch of a [Lane] that has the context ctx is about to reach the server. If it
+// Connected records that a [Lane] is about to send a batch, whose context is ctx, to the server. If it
 // returns false, ctx is done and the batch must not be sent. It returns true for other contexts.
 func Connected(ctx context.Context) (maySend bool) {
 	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {

@@ -40,11 +40,11 @@ func dropSurplus(ctx context.Context, o *operation) error {
 
 // sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
 func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
-	lane := s.laneOf(ctx, caller, o)
+	lane, earlierRejection := s.laneOf(ctx, caller, o), s.lastRejection.Load()
 	for {
 		a, err := lane.Do(ctx, o.Key, o)
 		if errors.Is(err, batch.ErrNoConnection) {
-			return a, notConnected(ctx.Err())
+			return a, s.connectError(ctx, earlierRejection)
 		}
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
 			return a, err

@@ -2,7 +2,7 @@ package pgstore
 
 import (
 	"context"
-	"strings"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +23,10 @@ func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) 
 	s.lender.Reserve(ctx, timeLeft(ctx, limit))
 	defer s.lender.Done()
 	c, err := s.responsiveConn(ctx, limit)
-	for end := uptime() + connectLimit; strings.HasPrefix(stateOf(err), "28") && uptime() < end; {
+	if loginRejected(err) {
+		s.lastRejection.Store(new(err))
+	}
+	for end := uptime() + connectLimit; loginRejected(err) && uptime() < end; {
 		if idle, busy := s.db.stats(); idle > 0 {
 			c, err = s.db.conn(ctx)
 		} else if busy == 0 || !pause(ctx, idlePoll) {
@@ -31,6 +34,16 @@ func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) 
 		}
 	}
 	return c, err
+}
+
+// connectError returns the error of a call whose context ended while its batch was in connect. A timeout is
+// attributed to a login that was rejected during the call. earlier is s.lastRejection at the call's start.
+func (s *Store) connectError(ctx context.Context, earlier *error) error {
+	cause := ctx.Err()
+	if last := s.lastRejection.Load(); last != earlier && errors.Is(cause, context.DeadlineExceeded) {
+		cause = *last
+	}
+	return withRemedy(notConnected(cause))
 }
 
 // keepConnected keeps one connection of the store's own pool from idling out during a vote

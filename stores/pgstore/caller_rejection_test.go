@@ -1,0 +1,120 @@
+//go:build linux
+
+package pgstore_test
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"io/fs"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/stores/pgstore"
+)
+
+// rejectingServer accepts some connections, and rejects the others after 10 ms.
+type rejectingServer struct {
+	driver.Conn
+	accepts atomic.Int32
+	err     error
+}
+
+func (*rejectingServer) Driver() driver.Driver { return nil }
+func (*rejectingServer) Close() error          { return nil }
+
+func (r *rejectingServer) Connect(ctx context.Context) (driver.Conn, error) {
+	if r.accepts.Add(-1) >= 0 {
+		return r, nil
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(10 * time.Millisecond):
+		return nil, r.err
+	}
+}
+
+// stateOnly is the error of a driver other than pgx, whose severity the store cannot read.
+type stateOnly string
+
+func (s stateOnly) Error() string    { return string(s) }
+func (s stateOnly) SQLState() string { return string(s) }
+
+// rejectedStore returns a store whose pool has busy connections, and gets rejection for each new one.
+func rejectedStore(t *testing.T, rejection error, busy int32) *pgstore.Store {
+	server := &rejectingServer{err: rejection}
+	server.accepts.Store(busy)
+	db := sql.OpenDB(server)
+	t.Cleanup(func() { db.Close() })
+	for range busy {
+		c, err := db.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+	}
+	s, err := pgstore.NewDB("a", db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		time.Sleep(time.Minute) // until all handshakes have ended
+		s.Close()
+	})
+	return s
+}
+
+func wantUndeliveredBatch(ctx context.Context, t *testing.T, s *pgstore.Store, timeout time.Duration, want error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	keys := strings.Split("abcdefghijklmnop", "")
+	ctx = batch.WithOrigin(ctx, batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave(keys...)})
+	var all sync.WaitGroup
+	for _, key := range keys {
+		all.Go(func() {
+			_, err := s.Acquire(ctx, newRequest(key, owner()))
+			if !errors.Is(err, want) || quorum.OutcomeOf(err) != quorum.OutcomeUndelivered {
+				t.Errorf("Acquire = %v (%v), want %v (undelivered)", err, quorum.OutcomeOf(err), want)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func TestEveryCallOfABatchReportsADeniedConnection(t *testing.T) {
+	for _, rejection := range []error{&pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "42501"}, stateOnly("42501")} {
+		synctest.Test(t, func(t *testing.T) {
+			wantUndeliveredBatch(t.Context(), t, rejectedStore(t, rejection, 0), time.Second/4, fs.ErrPermission)
+		})
+	}
+}
+
+// The batch and its calls time out together, so each round may see these events in another order.
+func TestBatchThatWaitsForAnOpenConnectionReportsTheRejectedPassword(t *testing.T) {
+	for round := 0; round < 20 && !t.Failed(); round++ {
+		synctest.Test(t, func(t *testing.T) {
+			wantUndeliveredBatch(t.Context(), t, rejectedStore(t, stateOnly("28P01"), 1), time.Second/4, fs.ErrPermission)
+		})
+	}
+}
+
+func TestRejectedPasswordExplainsNoCancellationOrLaterTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rejectedStore(t, stateOnly("28P01"), 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second/8, cancel)
+		wantUndeliveredBatch(ctx, t, s, time.Second/4, context.Canceled)
+		time.Sleep(time.Minute)
+		wantUndeliveredBatch(t.Context(), t, s, 5*time.Millisecond, context.DeadlineExceeded)
+	})
+}
