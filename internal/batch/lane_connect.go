@@ -29,7 +29,7 @@ func (c *connection) decide(err error) error {
 
 type connectionKey struct{}
 
-// Connected records that a [Lane] is about to send a batch, whose context is ctx, to the server. If it
+// Connected records that a [Lane] is about to send a batch to the server. ctx is the batch's context. If Connected
 // returns false, ctx is done and the batch must not be sent. It returns true for other contexts.
 func Connected(ctx context.Context) (maySend bool) {
 	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {

@@ -40,11 +40,11 @@ func dropSurplus(ctx context.Context, o *operation) error {
 
 // sendFor executes o in a batch of the caller. If a batch skips o, it joins the next one.
 func (s *Store) sendFor(ctx context.Context, caller *batch.Caller, o *operation) (reply, error) {
-	lane, earlierRejection := s.laneOf(ctx, caller, o), s.lastRejection.Load()
+	lane, earlierWait := s.laneOf(ctx, caller, o), s.lastConnWait.Load()
 	for {
 		a, err := lane.Do(ctx, o.Key, o)
 		if errors.Is(err, batch.ErrNoConnection) {
-			return a, s.connectError(ctx, earlierRejection)
+			return a, s.connectError(ctx, earlierWait)
 		}
 		if !errors.Is(err, errNotBatched) || !s.fitsBatch(o) {
 			return a, err

@@ -172,6 +172,7 @@ func TestCallersRequestsWithoutAConnectionFailLikeSingleOnes(t *testing.T) {
 		"closed":           {afterTwoCalls, io.EOF},
 		"connect timeout":  {afterTwoCalls, context.DeadlineExceeded},
 		"too many clients": {afterTwoCalls, &pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "53300"}},
+		"wrong password":   {afterTwoCalls, &pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "28P01"}},
 		"no permission":    {afterTwoCalls, &pgconn.PgError{SeverityUnlocalized: "FATAL", Code: "42501"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,34 +15,15 @@ const (
 	idlePoll     = 5 * time.Millisecond // between checks for an idle connection
 )
 
-// connect returns a connection. After a password rotation the server rejects new
-// connections but keeps serving open ones, so it then waits for one of those.
-// limit is the call's timeout, or 0.
+// connect returns a connection. limit is the call's timeout, or 0.
 func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) {
 	s.lender.Reserve(ctx, timeLeft(ctx, limit))
 	defer s.lender.Done()
 	c, err := s.responsiveConn(ctx, limit)
-	if loginRejected(err) {
-		s.lastRejection.Store(new(err))
-	}
-	for end := uptime() + connectLimit; loginRejected(err) && uptime() < end; {
-		if idle, busy := s.db.stats(); idle > 0 {
-			c, err = s.db.conn(ctx)
-		} else if busy == 0 || !pause(ctx, idlePoll) {
-			break
-		}
+	if err != nil && ctx.Err() == nil {
+		return s.awaitOpenConn(ctx, timeLeft(ctx, limit), err)
 	}
 	return c, err
-}
-
-// connectError returns the error of a call whose context ended while its batch was in connect. A timeout is
-// attributed to a login that was rejected during the call. earlier is s.lastRejection at the call's start.
-func (s *Store) connectError(ctx context.Context, earlier *error) error {
-	cause := ctx.Err()
-	if last := s.lastRejection.Load(); last != earlier && errors.Is(cause, context.DeadlineExceeded) {
-		cause = *last
-	}
-	return withRemedy(notConnected(cause))
 }
 
 // keepConnected keeps one connection of the store's own pool from idling out during a vote

@@ -138,6 +138,32 @@ func TestSlowIdleConnectionStillServesTheCall(t *testing.T) {
 	}
 }
 
+func TestReleaseWaitsForAnOpenConnectionIfNewOnesFail(t *testing.T) {
+	t.Parallel()
+	for _, fault := range []string{"nologin", "connection limit 0", "draining proxy"} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			_, schema, admin := fresh(t)
+			p := testserver.NewProxy(t, shared(t).Addr)
+			url := strings.Replace(limitedUser(t, admin, schema), shared(t).Addr, p.Addr, 1)
+			s, _ := quorum.As[*pgstore.Store](acceptance.MustOpen(t, pgstore.Opener(), url+"&schema="+schema))
+			r := newRequest("k", owner())
+			r.Limit = 20 * time.Second
+			if _, err := s.Acquire(t.Context(), r); err != nil {
+				t.Fatal(err)
+			}
+			done := s.OccupyConnections(t.Context())
+			if fault == "draining proxy" {
+				p.Redirect("") // cannot be dialed
+			} else {
+				run(t, admin, "alter role "+schema+" "+fault)
+			}
+			time.AfterFunc(500*time.Millisecond, done)
+			mustRelease(t, s, r)
+		})
+	}
+}
+
 func TestErrorAtTheConnectionLimitNamesIt(t *testing.T) {
 	t.Parallel()
 	_, schema, p := fresh(t)

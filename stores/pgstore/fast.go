@@ -98,7 +98,7 @@ func (s *Store) callOptional(ctx context.Context, r *quorum.Request, q query) er
 	switch err := s.execute(ctx, r, q); {
 	case err == nil:
 		return nil
-	case quorum.OutcomeOf(err) == quorum.OutcomeUndelivered: // a rejected connection can have the same SQLSTATE
+	case quorum.OutcomeOf(err) == quorum.OutcomeUndelivered: // a denied CONNECT has the same SQLSTATE as a denied EXECUTE
 		return withRemedy(err)
 	case missing(err) || denied(err):
 		return errNoFastPath

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,4 +118,28 @@ func TestRejectedPasswordExplainsNoCancellationOrLaterTimeout(t *testing.T) {
 		time.Sleep(time.Minute)
 		wantUndeliveredBatch(t.Context(), t, s, 5*time.Millisecond, context.DeadlineExceeded)
 	})
+}
+
+func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T) {
+	for _, state := range []stateOnly{"28P01", "42501", "53300"} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(50*time.Millisecond, cancel)
+			if _, err := rejectedStore(t, state, 1).Acquire(ctx, newRequest("k", owner())); !errors.Is(err, context.Canceled) {
+				t.Errorf("SQLSTATE %s: Acquire = %v, want a cancellation", state, err)
+			}
+		})
+	}
+}
+
+func TestConnectionThatTheApplicationKeepsDoesNotUseUpACallsTimeout(t *testing.T) {
+	for failure, limit := range map[error]time.Duration{stateOnly("53300"): time.Second / 3, syscall.ECONNREFUSED: 10 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			wantUndeliveredBatch(t.Context(), t, rejectedStore(t, failure, 1), time.Second, failure)
+			if took := time.Since(began); took > limit {
+				t.Errorf("%v was reported after %v of virtual time, want at most %v", failure, took, limit)
+			}
+		})
+	}
 }
