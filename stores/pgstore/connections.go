@@ -19,6 +19,7 @@ const (
 func (s *Store) connect(ctx context.Context, limit time.Duration) (conn, error) {
 	s.lender.Reserve(ctx, timeLeft(ctx, limit))
 	defer s.lender.Done()
+	s.delayDial(ctx, limit)
 	c, err := s.responsiveConn(ctx, limit)
 	if err != nil && ctx.Err() == nil {
 		return s.awaitOpenConn(ctx, timeLeft(ctx, limit), err)

@@ -3,6 +3,7 @@ package pgstore
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -76,4 +77,17 @@ func (s *Store) OccupyConnections(ctx context.Context) (done func()) {
 			c.Release()
 		}
 	}
+}
+
+// HoldConnection uses a connection for d, like a call with a timeout of one second.
+func (s *Store) HoldConnection(ctx context.Context, d time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	c, err := s.connect(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer c.done()
+	time.Sleep(d)
+	return nil
 }

@@ -11,29 +11,48 @@ import (
 // This file handles a server that rejects new connections but keeps serving open ones, as it does at its
 // connection limit or after a password rotation.
 
+const (
+	rejectionMemory = time.Second           // how long after a rejection calls prefer an open connection
+	dialDelay       = 20 * time.Millisecond // how long each of them waits for one
+)
+
 // connWait is a call's wait for an open connection.
 type connWait struct {
 	began     time.Time
 	rejection error
 }
 
+// delayDial briefly waits for an open connection after a recent rejection, because the server starts a process
+// for each login that it rejects. limit is the call's timeout, or 0.
+func (s *Store) delayDial(ctx context.Context, limit time.Duration) {
+	if last := s.lastConnWait.Load(); last == nil || time.Since(last.began) > rejectionMemory {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(dialDelay, batch.Stalled(timeLeft(ctx, limit))))
+	defer cancel()
+	for idle, busy := s.db.stats(); idle == 0 && busy > 0 && ctx.Err() == nil; idle, busy = s.db.stats() {
+		pause(ctx, idlePoll)
+	}
+}
+
 // awaitOpenConn waits for a connection that is in use, after a new one has failed with rejection.
 // timeout is the call's remaining time.
 func (s *Store) awaitOpenConn(ctx context.Context, timeout time.Duration, rejection error) (conn, error) {
 	for began := time.Now(); time.Since(began) < s.openConnWait(rejection, timeout) && ctx.Err() == nil; {
-		switch idle, busy := s.db.stats(); {
-		case idle > 0:
-			c, err := s.db.conn(ctx)
-			if err == nil {
-				return c, nil
-			}
-			rejection = err
-		case busy == 0:
-			return nil, rejection
-		default:
-			s.lastConnWait.Store(&connWait{began, rejection})
-			pause(ctx, idlePoll)
+		idle, busy := s.db.stats()
+		if idle+busy == 0 {
+			break
 		}
+		s.lastConnWait.Store(&connWait{began, rejection})
+		if idle == 0 {
+			pause(ctx, idlePoll)
+			continue
+		}
+		c, err := s.db.conn(ctx)
+		if err == nil {
+			return c, nil
+		}
+		rejection = err
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, ctx.Err()

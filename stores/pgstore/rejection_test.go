@@ -143,3 +143,38 @@ func TestConnectionThatTheApplicationKeepsDoesNotUseUpACallsTimeout(t *testing.T
 		})
 	}
 }
+
+func TestCallsPreferAnOpenConnectionOnlyBrieflyAfterARejection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &rejectingServer{err: stateOnly("53300")}
+		server.accepts.Store(1)
+		db := sql.OpenDB(server)
+		defer db.Close()
+		s, err := pgstore.NewDB("a", db)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		var all sync.WaitGroup
+		defer all.Wait()
+		callInPairs := func(pairs int, hold time.Duration) {
+			for range pairs {
+				for range 2 {
+					all.Go(func() {
+						if err := s.HoldConnection(t.Context(), hold); err != nil {
+							t.Error(err)
+						}
+					})
+					time.Sleep(time.Millisecond)
+				}
+				time.Sleep(18 * time.Millisecond)
+			}
+		}
+		callInPairs(100, 3*time.Millisecond)
+		if rejected := -server.accepts.Load(); rejected > 20 {
+			t.Errorf("100 overlapping pairs of calls caused %d rejected logins, want at most 20", rejected)
+		}
+		server.accepts.Store(1000)
+		callInPairs(100, time.Second) // these succeed only if the pool grows again
+	})
+}
