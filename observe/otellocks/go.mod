@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
+	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
 	go.opentelemetry.io/otel v1.39.0
 	go.opentelemetry.io/otel/metric v1.39.0
 	go.opentelemetry.io/otel/sdk v1.39.0

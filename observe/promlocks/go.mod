@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
+	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
 )
 
 require (

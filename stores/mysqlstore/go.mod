@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
+require github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
 
 require github.com/go-sql-driver/mysql v1.11.0
 

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
+	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
 	golang.org/x/sync v0.22.0
 )
 

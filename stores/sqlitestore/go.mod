@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270102205154-4d426c7ca97d
+	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
 	modernc.org/sqlite v1.62.0
 )
 
