@@ -68,7 +68,8 @@ func (u *lastUses) roundTrip() time.Duration {
 }
 
 // connect returns a connection that is new, has responded recently or has not failed a test. After a failed
-// test it closes the other untrusted ones that it gets, because there is no time to test each.
+// test it closes the other untrusted ones that it gets, because there is no time to test each. The caller
+// must decrement inUse when it closes the connection.
 func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 	failed := false
 	for idle := s.db.Stats().Idle; ; idle = min(idle-1, s.db.Stats().Idle) {
@@ -77,6 +78,7 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+		s.inUse.Add(1)
 		if idle == 0 { // the connection is new, or another request has just returned it
 			s.uses.noteRoundTrip(time.Since(began) / handshakeRoundTrips)
 			return conn, nil
@@ -93,6 +95,7 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 		if err == nil {
 			return conn, nil
 		}
+		s.inUse.Add(-1)
 		failed = true
 	}
 }

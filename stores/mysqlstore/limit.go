@@ -1,6 +1,7 @@
 package mysqlstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -11,6 +12,9 @@ const (
 	withholdFor = 3 * time.Second
 	// shareFor is how long after a refusal the store keeps fewer idle connections.
 	shareFor = time.Minute
+	// responseWait is the longest that a request that could not connect waits for a response on another
+	// connection. It checks every responsePoll.
+	responseWait, responsePoll = 250 * time.Millisecond, time.Millisecond
 )
 
 // errTurnWithheld means that a request has sent nothing, and can wait for one of the store's other connections.
@@ -19,15 +23,21 @@ var errTurnWithheld = errors.New("no further connection is available")
 // Connections implements [kvstore.Pool].
 func (p *pool) Connections() int { return cap(p.turns) - int(p.withheld.Load()) }
 
-// endTurn passes on the turn of a request that ended with err. If the server had no connection for it, the
-// turn is withheld for a while instead, so the store shrinks to the connections that it has. The last turn
-// is never withheld.
-func (p *pool) endTurn(s *session, err error) error {
-	refused := !s.connected.Load() && lacksConnections(err)
+// endTurn passes on the turn of a request that ended with err. If the server had no connection for it, or
+// serves only open ones, as after a password rotation, the turn is withheld for a while instead, so the store
+// shrinks to the connections that it has. The last turn is never withheld. responses is p.responses at the
+// start of the turn.
+func (p *pool) endTurn(s *session, responses uint64, err error) error {
+	unconnected := !s.connected.Load()
+	refused := unconnected && lacksConnections(err)
+	withhold := refused
+	if unconnected && !refused {
+		withhold = p.awaitWorkingConnection(s.caller, responses)
+	}
 	p.sizing.Lock()
 	defer p.sizing.Unlock()
 	p.limitIdle(refused)
-	if !refused || p.Connections() == 1 {
+	if !withhold || p.Connections() == 1 {
 		<-p.turns
 		return err
 	}
@@ -39,6 +49,20 @@ func (p *pool) endTurn(s *session, err error) error {
 		<-p.turns
 	})
 	return fmt.Errorf("%w: %w", errTurnWithheld, err)
+}
+
+// awaitWorkingConnection reports whether a connection is idle, or has raised p.responses above responses. It
+// waits briefly for those in use, because they may hang, as in a failover.
+func (p *pool) awaitWorkingConnection(ctx context.Context, responses uint64) bool {
+	limit := responseWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/4)
+	}
+	works := func() bool { return p.responses.Load() > responses || p.db.Stats().Idle > 0 }
+	for end := time.Now().Add(limit); !works() && p.inUse.Load() > 0 && time.Now().Before(end); {
+		time.Sleep(responsePoll)
+	}
+	return ctx.Err() == nil && works()
 }
 
 // limitIdle makes an owned pool keep only half of its connections while they are scarce, so that other

@@ -43,6 +43,7 @@ type pool struct {
 	running sync.WaitGroup
 
 	uses      lastUses
+	inUse     atomic.Int32              // counts the requests that have a connection
 	responses atomic.Uint64             // counts the requests that succeeded
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
 	blocked   atomic.Pointer[time.Time] // when a statement last failed to get a lock, or was seen waiting for one
@@ -103,7 +104,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	work, stop := context.WithCancel(context.WithoutCancel(ctx)) // keeps the values for a tracing driver
 	t.running.Go(func() {                                        // exits at most drainLimit after ctx is done, or when the store is closed
 		defer close(done)
-		defer func() { err = t.endTurn(s, err) }()
+		defer func() { err = t.endTurn(s, responses, err) }()
 		defer stop()
 		defer context.AfterFunc(t.closed, stop)()
 		r, err = s.run(work, f)
@@ -138,6 +139,7 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 	if err != nil {
 		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
+	defer s.inUse.Add(-1)
 	defer conn.Close()
 	s.connected.Store(true)
 	rawErr := conn.Raw(func(raw any) error {
