@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
+	github.com/quorumlock/quorum v0.0.0-20270103040358-d16a46e8e373
 	go.opentelemetry.io/otel v1.39.0
 	go.opentelemetry.io/otel/metric v1.39.0
 	go.opentelemetry.io/otel/sdk v1.39.0

@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270103034111-994319235d63
+	github.com/quorumlock/quorum v0.0.0-20270103040358-d16a46e8e373
 )
 
 require (
