@@ -99,12 +99,17 @@ func (s *Store) send(ctx context.Context, limit time.Duration, q query) error {
 }
 
 // sendOnce runs q on one connection. The timeout starts once it has the connection.
-func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) error {
+func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) (err error) {
 	c, err := s.connect(ctx, limit)
 	if err != nil {
 		return notConnected(err)
 	}
-	defer c.done()
+	defer func() {
+		c.done()
+		if err == nil {
+			s.lastResponse.Store(int64(uptime()))
+		}
+	}()
 	if maySend := batch.Connected(ctx); !maySend {
 		return notConnected(ctx.Err())
 	}

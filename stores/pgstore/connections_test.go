@@ -164,6 +164,46 @@ func TestReleaseWaitsForAnOpenConnectionIfNewOnesFail(t *testing.T) {
 	}
 }
 
+func TestConcurrentReleasesShareTheOpenConnectionsIfDialsFailOrHang(t *testing.T) {
+	t.Parallel()
+	for fault, inject := range map[string]func(*testserver.Proxy){
+		"fail": func(p *testserver.Proxy) { p.Redirect("") },
+		"hang": func(p *testserver.Proxy) { p.DelayFirstResponse(6 * time.Second) },
+	} {
+		for name, open := range handles {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				_, schema, _ := fresh(t)
+				p := testserver.NewProxy(t, shared(t).Addr)
+				s, err := open(t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1), schema, 1)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer p.Cut() // ends the dials
+				holder, keys := owner(), []string{"a", "b", "c", "d"}
+				for _, key := range keys {
+					if _, err := s.Acquire(t.Context(), newRequest(key, holder)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				p.Delay(10 * time.Millisecond) // so that the releases overlap
+				inject(p)
+				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+				defer cancel()
+				var releases sync.WaitGroup
+				for _, key := range keys {
+					releases.Go(func() { // exits with ctx
+						if err := s.Release(ctx, newRequest(key, holder)); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				releases.Wait()
+			})
+		}
+	}
+}
+
 func TestErrorAtTheConnectionLimitNamesIt(t *testing.T) {
 	t.Parallel()
 	_, schema, p := fresh(t)

@@ -14,6 +14,7 @@ import (
 const (
 	rejectionMemory = time.Second           // how long after a rejection calls prefer an open connection
 	dialDelay       = 20 * time.Millisecond // how long each of them waits for one
+	responseMemory  = time.Second           // how long a response shows that the open connections work
 )
 
 // connWait is a call's wait for an open connection.
@@ -63,10 +64,12 @@ func (s *Store) awaitOpenConn(ctx context.Context, timeout time.Duration, reject
 // openConnWait returns how long a call may wait for an open connection.
 func (s *Store) openConnWait(rejection error, timeout time.Duration) time.Duration {
 	serverResponded := stateOf(rejection) != ""
+	last := time.Duration(s.lastResponse.Load())
+	openConnsWork := last != 0 && uptime()-last < responseMemory
 	switch {
 	case loginRejected(rejection):
 		return connectLimit
-	case serverResponded, s.owned != nil:
+	case serverResponded, openConnsWork, s.owned != nil:
 		return batch.Stalled(timeout) // the cause may be temporary, so the caller should retry soon
 	default:
 		return 0 // the application may keep a connection to a dead server for a long time

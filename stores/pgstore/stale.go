@@ -13,7 +13,7 @@ import (
 // ping. The ping continues, because the server may only be slow, and may accept no new connection.
 func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, error) {
 	if idle, _ := s.db.stats(); idle == 0 {
-		return s.db.conn(ctx)
+		return s.firstConn(ctx, limit)
 	}
 	racing, endRace := context.WithCancel(ctx)
 	defer endRace()
@@ -26,7 +26,7 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 			endRace()
 		}
 	})
-	first.conn, first.err = s.db.conn(racing)
+	first.conn, first.err = s.firstConn(racing, limit)
 	secondStarted := !timer.Stop()
 	if !secondStarted {
 		return first.conn, first.err
