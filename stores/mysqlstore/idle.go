@@ -74,7 +74,7 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 	failed := false
 	for idle := s.db.Stats().Idle; ; idle = min(idle-1, s.db.Stats().Idle) {
 		began := time.Now()
-		conn, err := s.db.Conn(ctx)
+		conn, err := s.dial(ctx)
 		if err != nil {
 			return nil, err
 		}

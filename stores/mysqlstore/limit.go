@@ -12,9 +12,9 @@ const (
 	withholdFor = 3 * time.Second
 	// shareFor is how long after a refusal the store keeps fewer idle connections.
 	shareFor = time.Minute
-	// responseWait is the longest that a request that could not connect waits for a response on another
-	// connection. It checks every responsePoll.
-	responseWait, responsePoll = 250 * time.Millisecond, time.Millisecond
+	// responsePoll is the interval at which a request that could not connect looks for a response on another
+	// connection.
+	responsePoll = time.Millisecond
 )
 
 // errTurnWithheld means that a request has sent nothing, and can wait for one of the store's other connections.
@@ -28,7 +28,7 @@ func (p *pool) Connections() int { return cap(p.turns) - int(p.withheld.Load()) 
 // shrinks to the connections that it has. The last turn is never withheld. responses is p.responses at the
 // start of the turn.
 func (p *pool) endTurn(s *session, responses uint64, err error) error {
-	unconnected := !s.connected.Load()
+	unconnected := !s.connected.Load() && !errors.Is(err, errDialLeft)
 	refused := unconnected && lacksConnections(err)
 	withhold := refused
 	if unconnected && !refused {
@@ -54,12 +54,10 @@ func (p *pool) endTurn(s *session, responses uint64, err error) error {
 // awaitWorkingConnection reports whether a connection is idle, or has raised p.responses above responses. It
 // waits briefly for those in use, because they may hang, as in a failover.
 func (p *pool) awaitWorkingConnection(ctx context.Context, responses uint64) bool {
-	limit := responseWait
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/4)
-	}
+	wait, cancel := context.WithTimeout(ctx, patience(ctx))
+	defer cancel()
 	works := func() bool { return p.responses.Load() > responses || p.db.Stats().Idle > 0 }
-	for end := time.Now().Add(limit); !works() && p.inUse.Load() > 0 && time.Now().Before(end); {
+	for !works() && p.inUse.Load() > 0 && wait.Err() == nil {
 		time.Sleep(responsePoll)
 	}
 	return ctx.Err() == nil && works()

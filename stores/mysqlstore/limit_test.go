@@ -154,3 +154,32 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
 	}
 }
+
+func TestRequestsShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
+	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
+	t.Parallel()
+	s := setUp(t, open(t, at(proxy.Addr, newName())))
+	createRows := func() {
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+		defer cancel()
+		var requests sync.WaitGroup
+		for range 4 {
+			requests.Go(func() { // exits with ctx
+				// A write that is sent twice conflicts with itself.
+				if _, err := s.Driver().Put(ctx, "test."+newName(), []byte("1"), ""); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		requests.Wait()
+	}
+	proxy.Delay(5 * time.Millisecond) // so that the requests overlap
+	proxy.DelayFirstResponse(6 * time.Second)
+	createRows()
+
+	proxy.DelayFirstResponse(0)
+	acceptance.Await(t, "the store to use all its turns again", func() bool {
+		createRows()
+		return s.BusyTurns() == 0
+	})
+}

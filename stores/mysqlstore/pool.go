@@ -73,9 +73,12 @@ func (p *pool) close() error {
 func (t *table) withSession(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
 	ctx, stop := t.untilBlocked(ctx)
 	defer stop()
-	for range cap(t.turns) {
-		if r, err = t.takeTurn(ctx, f); !errors.Is(err, errTurnWithheld) {
-			break
+	for withheld := 0; withheld < cap(t.turns); {
+		switch r, err = t.takeTurn(ctx, f); {
+		case errors.Is(err, errTurnWithheld):
+			withheld++
+		case !errors.Is(err, errDialLeft):
+			return r, err
 		}
 	}
 	return r, err
@@ -111,12 +114,15 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	})
 	t.closing.Unlock()
 
-	select {
-	case <-done:
+	switch s.await(done, responses) {
+	case nil:
 		if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
 			return r, s.outcome(err)
 		}
-	case <-ctx.Done():
+	case errDialLeft:
+		time.AfterFunc(drainLimit, stop)
+		return result{}, errDialLeft
+	default:
 		time.AfterFunc(drainLimit, stop)
 	}
 	if !s.connected.Load() {
