@@ -91,3 +91,9 @@ func (s *Store) HoldConnection(ctx context.Context, d time.Duration) error {
 	time.Sleep(d)
 	return nil
 }
+
+// IdleConnections counts the idle connections of the store's pool.
+func (s *Store) IdleConnections() int {
+	idle, _ := s.db.stats()
+	return idle
+}

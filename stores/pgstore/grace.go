@@ -41,11 +41,7 @@ func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Co
 	if !graceful || ctx.Err() != nil {
 		return ctx, func() {}
 	}
-	detached, stop := context.WithoutCancel(ctx), func() {}
-	if deadline, ok := ctx.Deadline(); ok {
-		detached, stop = context.WithDeadline(detached, deadline)
-	}
-	statement, cancel := context.WithCancel(detached)
+	statement, cancel := withDeadlineOnly(ctx)
 	unlink := context.AfterFunc(ctx, func() { // ends with the statement
 		pause(statement, s.listener.grace.length())
 		cancel()
@@ -53,6 +49,5 @@ func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Co
 	return statement, func() {
 		unlink()
 		cancel()
-		stop()
 	}
 }

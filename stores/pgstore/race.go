@@ -1,0 +1,135 @@
+package pgstore
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/batch"
+)
+
+// checksPerTimeout limits how often a stalled call looks for an idle connection.
+const checksPerTimeout = 64
+
+// responsiveConn returns a connection from the pool. If its request stalls, further ones compete with it.
+// The first request continues, because the server may only be slow. It can stall in two ways:
+//
+//   - pgx pings an idle connection, which a gateway may have dropped silently.
+//   - The pool dials, and the dial hangs. The request does not get a connection that becomes idle meanwhile.
+func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, error) {
+	idle, _ := s.db.stats()
+	mayPing, timeout, seen := idle > 0, timeLeft(ctx, limit), s.lastResponse.Load()
+	patience := batch.Stalled(timeout)
+	if mayPing {
+		// A longer ping leaves too little time for the statement, so a distant server that can serve calls
+		// costs no additional connection.
+		patience = timeout / 2
+	}
+	race := new(connRace)
+	race.ctx, race.end = context.WithCancelCause(ctx)
+	defer race.end(nil)
+	race.running.Add(1)
+	timer := time.AfterFunc(patience, func() { // exits when the race ends
+		defer race.running.Done()
+		if mayPing {
+			race.enter(func(ctx context.Context) (conn, error) { return s.bypassIdle(ctx, limit) })
+		}
+		s.requestFreedConns(race, max(idlePoll, timeout/checksPerTimeout), seen)
+	})
+	c, err := s.db.conn(race.ctx)
+	if stalled := !timer.Stop(); stalled {
+		return race.finish(c, err)
+	}
+	return c, err
+}
+
+// requestFreedConns adds a request to the race whenever another call has left a working connection, until the
+// race ends. seen is s.lastResponse at the start of the race.
+func (s *Store) requestFreedConns(race *connRace, interval time.Duration, seen int64) {
+	for pause(race.ctx, interval) {
+		latest := s.lastResponse.Load()
+		if idle, _ := s.db.stats(); idle > 0 && latest != seen {
+			seen = latest
+			race.enter(s.db.conn)
+		}
+	}
+}
+
+// errOvertaken is the cause with which a request for a connection is canceled if a competing one has succeeded.
+var errOvertaken = errors.New("another request has supplied a connection")
+
+// connRace is the competing requests of one call for a connection.
+type connRace struct {
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	running sync.WaitGroup
+
+	mu        sync.Mutex
+	winner    conn
+	serverErr error // an error from the server, which says more than a timeout
+}
+
+// enter starts a request.
+func (r *connRace) enter(request func(context.Context) (conn, error)) {
+	r.running.Go(func() { r.record(request(r.ctx)) }) // exits when the race ends
+}
+
+// record keeps the first connection, and returns any other to the pool.
+func (r *connRace) record(c conn, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case err == nil && r.winner == nil:
+		r.winner = c
+		r.end(errOvertaken)
+	case err == nil:
+		c.done()
+	case stateOf(err) != "":
+		r.serverErr = err
+	}
+}
+
+// finish ends the race with the result of the first request, and waits for the others.
+func (r *connRace) finish(c conn, err error) (conn, error) {
+	r.record(c, err)
+	r.end(nil)
+	r.running.Wait()
+	switch {
+	case r.winner != nil:
+		return r.winner, nil
+	case r.serverErr != nil:
+		return nil, r.serverErr
+	default:
+		return nil, err
+	}
+}
+
+// timeLeft returns the time that a call has. limit is its timeout, or 0.
+func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
+	if limit <= 0 {
+		limit = connectLimit
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline))
+	}
+	return limit
+}
+
+// bypassIdle returns a connection that is new or has just responded. The idle connections were
+// probably dropped together, so it starts a ping on each of them. A connection leaves the pool for the
+// duration of its ping, and bypassIdle waits up to stalledWait for all of them to leave.
+func (s *Store) bypassIdle(ctx context.Context, limit time.Duration) (conn, error) {
+	s.pingIdle(limit)
+	deadline := uptime() + stalledWait
+	for {
+		canceled := !pause(ctx, idlePoll)
+		if canceled || uptime() >= deadline {
+			break
+		}
+		if idle, _ := s.db.stats(); idle == 0 {
+			break
+		}
+	}
+	return s.db.conn(ctx)
+}
