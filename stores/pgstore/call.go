@@ -104,9 +104,11 @@ func (s *Store) sendOnce(ctx context.Context, limit time.Duration, q query) (err
 	if err != nil {
 		return notConnected(err)
 	}
+	began := uptime()
 	defer func() {
 		c.done()
 		if err == nil {
+			s.lastStatement.Store(int64(uptime() - began))
 			s.lastResponse.Store(int64(uptime()))
 		}
 	}()

@@ -237,6 +237,42 @@ func TestPoolGrowsAlthoughHandshakesAreSlow(t *testing.T) {
 	}
 }
 
+// pgx closes a connection whose statement times out.
+func TestCallWithTooLittleTimeLeavesTheLastConnectionOpen(t *testing.T) {
+	t.Parallel()
+	for name, open := range handles {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, schema, _ := fresh(t)
+			p := testserver.NewProxy(t, shared(t).Addr)
+			s, err := open(t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1), schema, 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer p.Cut() // ends the dials
+			inspect := func(timeout time.Duration) error {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				_, err := s.Inspect(ctx, newRequest("k", owner()))
+				return err
+			}
+			if err := inspect(20 * time.Second); err != nil { // later ones take only one statement
+				t.Fatal(err)
+			}
+			p.DelayFirstResponse(time.Minute)
+			p.Delay(time.Second)
+			slow := make(chan error, 1)
+			go func() { slow <- inspect(20 * time.Second) }() // exits with its timeout
+			acceptance.Await(t, "the slow call to take the connection", func() bool { return s.IdleConnections() == 0 })
+			_ = inspect(3 * time.Second) // has a second left when the connection becomes idle
+			p.Delay(0)
+			if err := errors.Join(<-slow, inspect(20*time.Second)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 func TestErrorAtTheConnectionLimitNamesIt(t *testing.T) {
 	t.Parallel()
 	_, schema, p := fresh(t)

@@ -35,7 +35,7 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 		if mayPing {
 			race.enter(func(ctx context.Context) (conn, error) { return s.bypassIdle(ctx, limit) })
 		}
-		s.requestFreedConns(race, max(idlePoll, timeout/checksPerTimeout), seen)
+		s.requestFreedConns(race, timeout, timeout-patience, seen)
 	})
 	c, err := s.db.conn(race.ctx)
 	if stalled := !timer.Stop(); stalled {
@@ -45,11 +45,15 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 }
 
 // requestFreedConns adds a request to the race whenever another call has left a working connection, until the
-// race ends. seen is s.lastResponse at the start of the race.
-func (s *Store) requestFreedConns(race *connRace, interval time.Duration, seen int64) {
-	for pause(race.ctx, interval) {
+// race ends. left is what remains of the call's timeout, and seen is s.lastResponse at the start of the race.
+//
+// The call must have ample time for its statement. pgx closes a connection whose statement times out, and that
+// may be the last one that works.
+func (s *Store) requestFreedConns(race *connRace, timeout, left time.Duration, seen int64) {
+	for deadline := uptime() + left; pause(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
 		latest := s.lastResponse.Load()
-		if idle, _ := s.db.stats(); idle > 0 && latest != seen {
+		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), batch.Stalled(timeout))
+		if idle, _ := s.db.stats(); idle > 0 && latest != seen && hasTime {
 			seen = latest
 			race.enter(s.db.conn)
 		}
