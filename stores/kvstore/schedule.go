@@ -362,7 +362,11 @@ func (s *scheduler) execute(t *turn) (err error) {
 		defer s.dispatchAfter(j.overdue).Stop()
 		defer s.dispatchAfter(j.stall).Stop()
 	}
-	return t.jobs[0].run(t.ctx, t.jobs)
+	ctx := t.ctx
+	if t.kind == holding {
+		ctx = batching.ForHolder(ctx)
+	}
+	return t.jobs[0].run(ctx, t.jobs)
 }
 
 // learn adjusts the average and the backoff after a turn. s.mu must be held.

@@ -1,7 +1,6 @@
 package mysqlstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -12,9 +11,6 @@ const (
 	withholdFor = 3 * time.Second
 	// shareFor is how long after a refusal the store keeps fewer idle connections.
 	shareFor = time.Minute
-	// responsePoll is the interval at which a request that could not connect looks for a response on another
-	// connection.
-	responsePoll = time.Millisecond
 )
 
 // errTurnWithheld means that a request has sent nothing, and can wait for one of the store's other connections.
@@ -23,21 +19,15 @@ var errTurnWithheld = errors.New("no further connection is available")
 // Connections implements [kvstore.Pool].
 func (p *pool) Connections() int { return cap(p.turns) - int(p.withheld.Load()) }
 
-// endTurn passes on the turn of a request that ended with err. If the server had no connection for it, or
-// serves only open ones, as after a password rotation, the turn is withheld for a while instead, so the store
-// shrinks to the connections that it has. The last turn is never withheld. responses is p.responses at the
-// start of the turn.
-func (p *pool) endTurn(s *session, responses uint64, err error) error {
-	unconnected := !s.connected.Load() && !errors.Is(err, errDialLeft)
-	refused := unconnected && lacksConnections(err)
-	withhold := refused
-	if unconnected && !refused {
-		withhold = p.awaitWorkingConnection(s.caller, responses)
-	}
+// endTurn passes on the turn of a request that ended with err. If the server had no connection for it, the
+// turn is withheld for a while instead, so the store shrinks to the connections that it has. The last turn
+// is never withheld.
+func (p *pool) endTurn(s *session, err error) error {
+	refused := !s.connected.Load() && lacksConnections(err)
 	p.sizing.Lock()
 	defer p.sizing.Unlock()
 	p.limitIdle(refused)
-	if !withhold || p.Connections() == 1 {
+	if !refused || p.Connections() == 1 {
 		<-p.turns
 		return err
 	}
@@ -49,18 +39,6 @@ func (p *pool) endTurn(s *session, responses uint64, err error) error {
 		<-p.turns
 	})
 	return fmt.Errorf("%w: %w", errTurnWithheld, err)
-}
-
-// awaitWorkingConnection reports whether a connection is idle, or has raised p.responses above responses. It
-// waits briefly for those in use, because they may hang, as in a failover.
-func (p *pool) awaitWorkingConnection(ctx context.Context, responses uint64) bool {
-	wait, cancel := context.WithTimeout(ctx, patience(ctx))
-	defer cancel()
-	works := func() bool { return p.responses.Load() > responses || p.db.Stats().Idle > 0 }
-	for !works() && p.inUse.Load() > 0 && wait.Err() == nil {
-		time.Sleep(responsePoll)
-	}
-	return ctx.Err() == nil && works()
 }
 
 // limitIdle makes an owned pool keep only half of its connections while they are scarce, so that other

@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"io/fs"
 	"strings"
 	"sync"
 	"testing"
@@ -84,102 +83,5 @@ func TestAccountWithoutAConnectionFailsAndRecovers(t *testing.T) {
 		acceptance.WantOutcome(t, err, quorum.OutcomeUndelivered)
 		_ = first.Close()
 		acceptance.Await(t, "a login", func() bool { return second.Setup(context.Background()) == nil })
-	})
-}
-
-func TestRequestsShareTheOpenConnectionsIfNewOnesFail(t *testing.T) {
-	onBoth(t, func(t *testing.T, f *flavor) {
-		for _, fault := range []string{"IDENTIFIED BY 'new'", "ACCOUNT LOCK", "draining proxy"} {
-			t.Run(fault, func(t *testing.T) {
-				n, table := f.shared(t), newName()
-				voting(t, open(t, at(n.Addr, table)))
-				user, dsn := account(t, n, table, "")
-				n.Exec(t, fmt.Sprintf(grant, table, user))
-				proxy := testserver.NewProxy(t, n.Addr)
-				s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
-				proxy.Delay(time.Millisecond) // so that the requests overlap
-				if fault == "draining proxy" {
-					proxy.Redirect("") // cannot be dialed
-				} else {
-					n.Exec(t, "ALTER USER "+user+" "+fault)
-				}
-				burst(t, s)
-
-				proxy.Redirect(n.Addr)
-				n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'hunter2' ACCOUNT UNLOCK")
-				acceptance.Await(t, "the store to use all its turns again", func() bool {
-					burst(t, s)
-					return s.BusyTurns() == 0
-				})
-			})
-		}
-	})
-}
-
-func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
-	n := mariaDB.shared(t)
-	_, dsn := account(t, n, newName(), "")
-	proxy := testserver.NewProxy(t, n.Addr)
-	s := open(t, strings.NewReplacer(n.Addr, proxy.Addr, "hunter2", "wrong").Replace(dsn))
-	const calls = 8
-	var requests sync.WaitGroup
-	for range calls {
-		requests.Go(func() { // exits after its login
-			_, err := s.Driver().Put(t.Context(), "test.a", []byte("1"), "")
-			wantError(t, err, fs.ErrPermission, "password")
-		})
-	}
-	requests.Wait()
-	if logins := proxy.Traffic().Connections; logins > calls {
-		t.Errorf("%d calls caused %d logins", calls, logins)
-	}
-}
-
-// In a failover, open connections hang while new ones fail.
-func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
-	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
-	s := setUp(t, open(t, at(proxy.Addr, newName())))
-	proxy.Silence()
-	proxy.Redirect("") // cannot be dialed
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	var hung sync.WaitGroup
-	defer hung.Wait()
-	defer cancel()
-	hung.Go(func() { _, _ = s.Driver().Put(ctx, "test.a", []byte("1"), "") }) // exits with ctx
-	acceptance.Await(t, "a hung request", func() bool { return proxy.HeldRequests() > 0 })
-
-	_, err := s.Driver().Put(ctx, "test.b", []byte("1"), "")
-	wantError(t, err, nil, "connect: ")
-	if busy := s.BusyTurns(); busy > 1 {
-		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
-	}
-}
-
-func TestRequestsShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
-	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
-	t.Parallel()
-	s := setUp(t, open(t, at(proxy.Addr, newName())))
-	createRows := func() {
-		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
-		defer cancel()
-		var requests sync.WaitGroup
-		for range 4 {
-			requests.Go(func() { // exits with ctx
-				// A write that is sent twice conflicts with itself.
-				if _, err := s.Driver().Put(ctx, "test."+newName(), []byte("1"), ""); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		requests.Wait()
-	}
-	proxy.Delay(5 * time.Millisecond) // so that the requests overlap
-	proxy.DelayFirstResponse(6 * time.Second)
-	createRows()
-
-	proxy.DelayFirstResponse(0)
-	acceptance.Await(t, "the store to use all its turns again", func() bool {
-		createRows()
-		return s.BusyTurns() == 0
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
 )
 
 const (
@@ -107,7 +108,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	work, stop := context.WithCancel(context.WithoutCancel(ctx)) // keeps the values for a tracing driver
 	t.running.Go(func() {                                        // exits at most drainLimit after ctx is done, or when the store is closed
 		defer close(done)
-		defer func() { err = t.endTurn(s, responses, err) }()
+		defer func() { err = t.endTurn(s, err) }()
 		defer stop()
 		defer context.AfterFunc(t.closed, stop)()
 		r, err = s.run(work, f)
@@ -116,6 +117,11 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && batch.IsForHolder(ctx) {
+			if found := t.awaitIdle(ctx, responses); found {
+				return result{}, errDialLeft
+			}
+		}
 		if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
 			return r, s.outcome(err)
 		}

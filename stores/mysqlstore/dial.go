@@ -9,12 +9,15 @@ import (
 	"github.com/quorumlock/quorum/internal/batch"
 )
 
-// database/sql does not give a request that dials a connection that becomes idle meanwhile, and new connections
-// can hang while open ones work. A stalled request therefore leaves its dial, and takes another turn. The dial
-// continues, so that a pool with slow handshakes still grows.
+// New connections can fail or hang while open ones work, as after a password rotation. A renewal or release then
+// leaves its dial, and takes another turn once a connection is idle. A dial in progress continues, so that a pool
+// with slow handshakes still grows.
+//
+// Other requests keep their dial and report its error. If they queued for the few open connections too, a
+// steady load could overwhelm those, and every call would time out without naming the cause.
 
-// idlePoll is the interval at which a stalled request looks for an idle connection.
-const idlePoll = 15 * time.Millisecond
+// idlePoll is the interval at which a request looks for an idle connection, whose return database/sql does not signal.
+const idlePoll = 5 * time.Millisecond
 
 // errDialLeft means that a request has sent nothing, and should try an open connection.
 var errDialLeft = errors.New("the request no longer waits for this connection")
@@ -34,15 +37,17 @@ func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 // await waits until done is closed or the caller gives up. If it leaves a stalled dial instead, it returns
 // errDialLeft, and the session never sends the request. responses is s.responses at the start of the turn.
 func (s *session) await(done <-chan struct{}, responses uint64) error {
-	check := time.NewTimer(patience(s.caller))
-	defer check.Stop()
+	var check <-chan time.Time
+	if batch.IsForHolder(s.caller) {
+		check = time.After(patience(s.caller))
+	}
 	for {
 		select {
 		case <-done:
 			return nil
 		case <-s.caller.Done():
 			return s.caller.Err()
-		case <-check.C:
+		case <-check:
 		}
 		if s.nextTurnHasConnection(responses) {
 			if left := s.dialing.Swap(false); left {
@@ -50,7 +55,7 @@ func (s *session) await(done <-chan struct{}, responses uint64) error {
 			}
 		}
 		if !s.connected.Load() {
-			check.Reset(idlePoll)
+			check = time.After(idlePoll)
 		}
 	}
 }
@@ -62,6 +67,23 @@ func (p *pool) nextTurnHasConnection(responses uint64) bool {
 		return p.responses.Load() > responses
 	}
 	return p.db.Stats().Idle > 0
+}
+
+// awaitIdle reports whether a connection has become idle. It waits for those in use only while they keep responding,
+// because they may hang, as in a failover. responses is p.responses at the start of the turn.
+func (p *pool) awaitIdle(ctx context.Context, responses uint64) bool {
+	for end := time.Now().Add(patience(ctx)); ctx.Err() == nil; time.Sleep(idlePoll) {
+		inUse := p.inUse.Load() // read first, because a request responds and returns its connection before it leaves
+		switch latest := p.responses.Load(); {
+		case p.db.Stats().Idle > 0:
+			return true
+		case latest > responses:
+			responses, end = latest, time.Now().Add(patience(ctx))
+		case inUse == 0, time.Now().After(end):
+			return false
+		}
+	}
+	return false
 }
 
 // patience returns how long a request waits for one way to get a connection.

@@ -1,0 +1,160 @@
+//go:build linux
+
+package mysqlstore_test
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/kvstore"
+	"github.com/quorumlock/quorum/stores/mysqlstore"
+)
+
+// acquireInTurn acquires n keys on one connection. It returns a function that releases them concurrently.
+func acquireInTurn(t *testing.T, s *mysqlstore.Store, n int, limit time.Duration) (release func()) {
+	held := make([]quorum.Request, n)
+	for i := range held {
+		held[i] = newRequest(newName())
+		held[i].Limit = limit
+		if _, err := s.Acquire(t.Context(), held[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return func() {
+		var releases sync.WaitGroup
+		for _, r := range held {
+			releases.Go(func() { // exits within the request's limit
+				if err := s.Release(t.Context(), r); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		releases.Wait()
+	}
+}
+
+func TestReleasesShareTheOpenConnectionsIfNewOnesFail(t *testing.T) {
+	onBoth(t, func(t *testing.T, f *flavor) {
+		for _, fault := range []string{"IDENTIFIED BY 'new'", "ACCOUNT LOCK", "draining proxy"} {
+			t.Run(fault, func(t *testing.T) {
+				n, table := f.shared(t), newName()
+				voting(t, open(t, at(n.Addr, table)))
+				user, dsn := account(t, n, table, "")
+				n.Exec(t, fmt.Sprintf(grant, table, user))
+				proxy := testserver.NewProxy(t, n.Addr)
+				s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+				release := acquireInTurn(t, s, 50, time.Minute)
+				proxy.Delay(time.Millisecond) // so that the requests overlap
+				if fault == "draining proxy" {
+					proxy.Redirect("") // cannot be dialed
+				} else {
+					n.Exec(t, "ALTER USER "+user+" "+fault)
+				}
+				release()
+
+				proxy.Redirect(n.Addr)
+				n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'hunter2' ACCOUNT UNLOCK")
+				acceptance.Await(t, "the store to use all its turns again", func() bool {
+					burst(t, s)
+					return s.BusyTurns() == 0
+				})
+			})
+		}
+	})
+}
+
+func TestReleasesShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
+	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
+	t.Parallel()
+	s := voting(t, setUp(t, open(t, at(proxy.Addr, newName()))))
+	release := acquireInTurn(t, s, 4, 4*time.Second)
+	proxy.Delay(5 * time.Millisecond) // so that the requests overlap
+	proxy.DelayFirstResponse(6 * time.Second)
+	release()
+
+	proxy.DelayFirstResponse(0)
+	acceptance.Await(t, "the store to use all its turns again", func() bool {
+		burst(t, s)
+		return s.BusyTurns() == 0
+	})
+}
+
+// A store that shrank would still fail calls after new connections work again.
+func TestRejectedLoginBesideAWorkingConnectionIsReportedAndCostsNoTurn(t *testing.T) {
+	n, table := mariaDB.shared(t), newName()
+	setUp(t, open(t, at(n.Addr, table)))
+	user, dsn := account(t, n, table, "")
+	n.Exec(t, fmt.Sprintf(grant, table, user))
+	proxy := testserver.NewProxy(t, n.Addr)
+	s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+	pool := s.Driver().(kvstore.Pool)
+	before := pool.Connections()
+	n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'new'")
+	proxy.Silence()
+	put := func(key string) error {
+		_, err := s.Driver().Put(t.Context(), key, []byte("1"), "")
+		return err
+	}
+	first, second := make(chan error, 1), make(chan error, 1)
+	go func() { first <- put("test.a") }() // exits after Resume
+	acceptance.Await(t, "a request on the open connection", func() bool { return proxy.HeldRequests() > 0 })
+	go func() { second <- put("test.b") }() // exits after Resume
+	acceptance.Await(t, "a dial", func() bool { return proxy.OpenConnections() > 1 })
+	proxy.Resume()
+
+	if err := <-first; err != nil {
+		t.Error(err)
+	}
+	wantError(t, <-second, fs.ErrPermission, "password")
+	if now := pool.Connections(); now != before {
+		t.Errorf("the store allows %d connections, want %d", now, before)
+	}
+}
+
+func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
+	n := mariaDB.shared(t)
+	_, dsn := account(t, n, newName(), "")
+	proxy := testserver.NewProxy(t, n.Addr)
+	s := open(t, strings.NewReplacer(n.Addr, proxy.Addr, "hunter2", "wrong").Replace(dsn))
+	const calls = 8
+	var requests sync.WaitGroup
+	for range calls {
+		requests.Go(func() { // exits after its login
+			_, err := s.Driver().Put(batch.ForHolder(t.Context()), "test.a", []byte("1"), "")
+			wantError(t, err, fs.ErrPermission, "password")
+		})
+	}
+	requests.Wait()
+	if logins := proxy.Traffic().Connections; logins > calls {
+		t.Errorf("%d calls caused %d logins", calls, logins)
+	}
+}
+
+// In a failover, open connections hang while new ones fail.
+func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
+	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
+	s := setUp(t, open(t, at(proxy.Addr, newName())))
+	proxy.Silence()
+	proxy.Redirect("") // cannot be dialed
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	var hung sync.WaitGroup
+	defer hung.Wait()
+	defer cancel()
+	hung.Go(func() { _, _ = s.Driver().Put(ctx, "test.a", []byte("1"), "") }) // exits with ctx
+	acceptance.Await(t, "a hung request", func() bool { return proxy.HeldRequests() > 0 })
+
+	_, err := s.Driver().Put(batch.ForHolder(ctx), "test.b", []byte("1"), "")
+	wantError(t, err, nil, "connect: ")
+	if busy := s.BusyTurns(); busy > 1 {
+		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
+	}
+}
