@@ -58,13 +58,15 @@ func (s *Store) pingIdle(limit time.Duration) {
 		ctx, cancel := context.WithTimeout(s.open, limit)
 		defer cancel()
 		s.db.pingIdle(ctx)
+		if idle, _ := s.db.stats(); idle > 0 {
+			s.lastResponse.Store(int64(uptime())) // a call may have dialed because the pings had every connection
+			return
+		}
 		// With long round trips, a call's timeout may be too short to connect.
-		if idle, _ := s.db.stats(); idle == 0 {
-			ctx, cancel := context.WithTimeout(s.open, connectLimit)
-			defer cancel()
-			if c, err := s.db.conn(ctx); err == nil {
-				c.done()
-			}
+		ctx, cancel = context.WithTimeout(s.open, connectLimit)
+		defer cancel()
+		if c, err := s.db.conn(ctx); err == nil {
+			c.done()
 		}
 	})
 }
