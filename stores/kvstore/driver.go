@@ -97,6 +97,12 @@ type Pool interface {
 	Connections() int
 }
 
+type holderKey struct{}
+
+// ServesHolder reports whether the context of a request to a [Driver] is that of a renewal or a release. Its
+// failure can cost a lease or block a lock, so a driver that is short of connections should prefer it.
+func ServesHolder(ctx context.Context) bool { return ctx.Value(holderKey{}) != nil }
+
 // Pipeliner is implemented by drivers that can write and then read in one round trip.
 type Pipeliner interface {
 	// PutGet is Put followed by Get, which runs even if the condition does not hold. The two need not

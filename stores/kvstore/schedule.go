@@ -364,7 +364,7 @@ func (s *scheduler) execute(t *turn) (err error) {
 	}
 	ctx := t.ctx
 	if t.kind == holding {
-		ctx = batching.ForHolder(ctx)
+		ctx = context.WithValue(ctx, holderKey{}, true)
 	}
 	return t.jobs[0].run(ctx, t.jobs)
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 // New connections can fail or hang while open ones work, as after a password rotation. A renewal or release then
@@ -38,7 +38,7 @@ func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 // errDialLeft, and the session never sends the request. responses is s.responses at the start of the turn.
 func (s *session) await(done <-chan struct{}, responses uint64) error {
 	var check <-chan time.Time
-	if batch.IsForHolder(s.caller) {
+	if kvstore.ServesHolder(s.caller) {
 		check = time.After(patience(s.caller))
 	}
 	for {
@@ -92,5 +92,5 @@ func patience(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))
 	}
-	return batch.Stalled(timeout)
+	return timeout / 4
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/mysqlstore"
@@ -129,8 +128,7 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 	var requests sync.WaitGroup
 	for range calls {
 		requests.Go(func() { // exits after its login
-			_, err := s.Driver().Put(batch.ForHolder(t.Context()), "test.a", []byte("1"), "")
-			wantError(t, err, fs.ErrPermission, "password")
+			wantError(t, s.Release(t.Context(), newRequest(newName())), fs.ErrPermission, "password")
 		})
 	}
 	requests.Wait()
@@ -152,8 +150,7 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 	hung.Go(func() { _, _ = s.Driver().Put(ctx, "test.a", []byte("1"), "") }) // exits with ctx
 	acceptance.Await(t, "a hung request", func() bool { return proxy.HeldRequests() > 0 })
 
-	_, err := s.Driver().Put(batch.ForHolder(ctx), "test.b", []byte("1"), "")
-	wantError(t, err, nil, "connect: ")
+	wantError(t, s.Release(ctx, newRequest(newName())), nil, "connect: ")
 	if busy := s.BusyTurns(); busy > 1 {
 		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 const (
@@ -117,7 +117,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && batch.IsForHolder(ctx) {
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && kvstore.ServesHolder(ctx) {
 			if found := t.awaitIdle(ctx, responses); found {
 				return result{}, errDialLeft
 			}
