@@ -97,11 +97,12 @@ type Pool interface {
 	Connections() int
 }
 
-type holderKey struct{}
+type mayWaitKey struct{}
 
-// ServesHolder reports whether the context of a request to a [Driver] is that of a renewal or a release. Its
-// failure can cost a lease or block a lock, so a driver that is short of connections should prefer it.
-func ServesHolder(ctx context.Context) bool { return ctx.Value(holderKey{}) != nil }
+// MayWait reports whether the request to a [Pool] that has the context ctx should wait for an open connection if
+// a new one fails or hangs. That holds for renewals and releases after the store has kept the pool small for a
+// semaphore. Other requests should fail, because they would overload the open connections.
+func MayWait(ctx context.Context) bool { return ctx.Value(mayWaitKey{}) != nil }
 
 // Pipeliner is implemented by drivers that can write and then read in one round trip.
 type Pipeliner interface {

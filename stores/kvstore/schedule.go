@@ -54,6 +54,7 @@ type scheduler struct {
 	peak    int           // the most turns that have run at the same time
 	average time.Duration // of a turn
 	latest  time.Duration // of the turn that ended last
+	shared  time.Time     // when a job last shared its caller's connections
 	drained chan struct{} // set by close, and closed when no turn is running
 
 	backoff backoff
@@ -317,6 +318,14 @@ func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 		t.ctx, t.cancel = context.WithCancel(jobs[0].ctx)
 	} else {
 		t.ctx, t.cancel = sharedContext(jobs)
+	}
+	if jobs[0].caller != nil {
+		s.shared = now
+	}
+	if s.mayWait(jobs, now) {
+		t.ctx = context.WithValue(t.ctx, mayWaitKey{}, true)
+	}
+	if len(jobs) > 1 {
 		t.done = make(chan struct{})
 		go func() { // exits before the last caller of its jobs returns
 			defer close(t.done)
@@ -362,11 +371,7 @@ func (s *scheduler) execute(t *turn) (err error) {
 		defer s.dispatchAfter(j.overdue).Stop()
 		defer s.dispatchAfter(j.stall).Stop()
 	}
-	ctx := t.ctx
-	if t.kind == holding {
-		ctx = context.WithValue(ctx, holderKey{}, true)
-	}
-	return t.jobs[0].run(ctx, t.jobs)
+	return t.jobs[0].run(t.ctx, t.jobs)
 }
 
 // learn adjusts the average and the backoff after a turn. s.mu must be held.

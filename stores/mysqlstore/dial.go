@@ -9,12 +9,9 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
-// New connections can fail or hang while open ones work, as after a password rotation. A renewal or release then
-// leaves its dial, and takes another turn once a connection is idle. A dial in progress continues, so that a pool
-// with slow handshakes still grows.
-//
-// Other requests keep their dial and report its error. If they queued for the few open connections too, a
-// steady load could overwhelm those, and every call would time out without naming the cause.
+// New connections can fail or hang while open ones work, as after a password rotation. If [kvstore.MayWait] allows
+// it, a request then leaves its dial, and takes another turn once a connection is idle. A dial in progress continues,
+// so that a pool with slow handshakes still grows.
 
 // idlePoll is the interval at which a request looks for an idle connection, whose return database/sql does not signal.
 const idlePoll = 5 * time.Millisecond
@@ -38,7 +35,7 @@ func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 // errDialLeft, and the session never sends the request. responses is s.responses at the start of the turn.
 func (s *session) await(done <-chan struct{}, responses uint64) error {
 	var check <-chan time.Time
-	if kvstore.ServesHolder(s.caller) {
+	if kvstore.MayWait(s.caller) {
 		check = time.After(patience(s.caller))
 	}
 	for {

@@ -4,6 +4,7 @@ package mysqlstore_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -13,13 +14,20 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/mysqlstore"
 )
 
+// useSemaphore sends a request as a semaphore does, after which releases may wait for an open connection.
+func useSemaphore(t *testing.T, s *mysqlstore.Store) {
+	_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), newRequest(newName()))
+}
+
 // acquireInTurn acquires n keys on one connection. It returns a function that releases them concurrently.
 func acquireInTurn(t *testing.T, s *mysqlstore.Store, n int, limit time.Duration) (release func()) {
+	useSemaphore(t, s)
 	held := make([]quorum.Request, n)
 	for i := range held {
 		held[i] = newRequest(newName())
@@ -124,7 +132,9 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 	_, dsn := account(t, n, newName(), "")
 	proxy := testserver.NewProxy(t, n.Addr)
 	s := open(t, strings.NewReplacer(n.Addr, proxy.Addr, "hunter2", "wrong").Replace(dsn))
+	useSemaphore(t, s)
 	const calls = 8
+	before := proxy.Traffic().Connections
 	var requests sync.WaitGroup
 	for range calls {
 		requests.Go(func() { // exits after its login
@@ -132,7 +142,7 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 		})
 	}
 	requests.Wait()
-	if logins := proxy.Traffic().Connections; logins > calls {
+	if logins := proxy.Traffic().Connections - before; logins > calls {
 		t.Errorf("%d calls caused %d logins", calls, logins)
 	}
 }
@@ -141,6 +151,7 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
 	s := setUp(t, open(t, at(proxy.Addr, newName())))
+	useSemaphore(t, s)
 	proxy.Silence()
 	proxy.Redirect("") // cannot be dialed
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -154,4 +165,34 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 	if busy := s.BusyTurns(); busy > 1 {
 		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
 	}
+}
+
+func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T) {
+	n, table := mariaDB.shared(t), newName()
+	setUp(t, open(t, at(n.Addr, table)))
+	user, dsn := account(t, n, table, "")
+	n.Exec(t, fmt.Sprintf(grant, table, user))
+	proxy := testserver.NewProxy(t, n.Addr)
+	s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+	useSemaphore(t, s)
+	n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'new'")
+	proxy.DropExisting()
+	ctx, cancel := context.WithCancel(t.Context())
+	var hung sync.WaitGroup
+	defer hung.Wait()
+	defer cancel()
+	hung.Go(func() { _, _ = s.Driver().Put(ctx, "test.a", []byte("1"), "") }) // exits with ctx
+	acceptance.Await(t, "a hung request", func() bool { return s.BusyTurns() == 1 })
+
+	// If the cancellation comes after the wait, the release rightly reports the password.
+	acceptance.Await(t, "a release to report its cancellation", func() bool {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		logins := proxy.Traffic().Connections
+		released := make(chan error, 1)
+		go func() { released <- s.Release(ctx, newRequest(newName())) }() // exits with ctx
+		acceptance.Await(t, "a rejected login", func() bool { return proxy.Traffic().Connections > logins && s.BusyTurns() == 1 })
+		cancel()
+		return errors.Is(<-released, context.Canceled)
+	})
 }

@@ -117,9 +117,12 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && kvstore.ServesHolder(ctx) {
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && kvstore.MayWait(ctx) {
 			if found := t.awaitIdle(ctx, responses); found {
 				return result{}, errDialLeft
+			}
+			if errors.Is(ctx.Err(), context.Canceled) { // the dial's error would look like an outage
+				err = ctx.Err()
 			}
 		}
 		if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
