@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270103040358-d16a46e8e373
+	github.com/quorumlock/quorum v0.0.0-20270103101139-3a28ca18260e
 	modernc.org/sqlite v1.62.0
 )
 
