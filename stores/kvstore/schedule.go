@@ -314,18 +314,17 @@ func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 	t := &turn{kind: k, jobs: jobs, began: now, waiting: len(jobs)}
 	s.running = append(s.running, t)
 	s.peak = max(s.peak, len(s.running))
-	if len(jobs) == 1 {
-		t.ctx, t.cancel = context.WithCancel(jobs[0].ctx)
-	} else {
-		t.ctx, t.cancel = sharedContext(jobs)
-	}
 	if jobs[0].caller != nil {
 		s.shared = now
 	}
+	ctx := jobs[0].ctx
 	if s.mayWait(jobs, now) {
-		t.ctx = context.WithValue(t.ctx, mayWaitKey{}, true)
+		ctx = context.WithValue(ctx, mayWaitKey{}, true)
 	}
-	if len(jobs) > 1 {
+	if len(jobs) == 1 {
+		t.ctx, t.cancel = context.WithCancel(ctx)
+	} else {
+		t.ctx, t.cancel = sharedContext(ctx, jobs)
 		t.done = make(chan struct{})
 		go func() { // exits before the last caller of its jobs returns
 			defer close(t.done)
@@ -338,9 +337,9 @@ func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 	}
 }
 
-// sharedContext returns a context with the values of the first job and the latest deadline.
-func sharedContext(jobs []*job) (context.Context, context.CancelFunc) {
-	ctx := context.WithoutCancel(jobs[0].ctx)
+// sharedContext returns a context with the values of ctx and the latest deadline of the jobs.
+func sharedContext(ctx context.Context, jobs []*job) (context.Context, context.CancelFunc) {
+	ctx = context.WithoutCancel(ctx)
 	var latest time.Time
 	for _, j := range jobs {
 		deadline, ok := j.ctx.Deadline()
