@@ -97,13 +97,6 @@ type Pool interface {
 	Connections() int
 }
 
-type mayWaitKey struct{}
-
-// MayWait reports whether the request to a [Pool] that has the context ctx should wait for an open connection if
-// a new one fails or hangs. That holds for renewals and releases after the store has kept the pool small for a
-// semaphore. Other requests should fail, because they would overload the open connections.
-func MayWait(ctx context.Context) bool { return ctx.Value(mayWaitKey{}) != nil }
-
 // Pipeliner is implemented by drivers that can write and then read in one round trip.
 type Pipeliner interface {
 	// PutGet is Put followed by Get, which runs even if the condition does not hold. The two need not

@@ -317,11 +317,7 @@ func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 	if jobs[0].caller != nil {
 		s.shared = now
 	}
-	ctx := jobs[0].ctx
-	if s.mayWait(jobs, now) {
-		ctx = context.WithValue(ctx, mayWaitKey{}, true)
-	}
-	if len(jobs) == 1 {
+	if ctx := s.turnContext(jobs); len(jobs) == 1 {
 		t.ctx, t.cancel = context.WithCancel(ctx)
 	} else {
 		t.ctx, t.cancel = sharedContext(ctx, jobs)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/quorumlock/quorum/stores/kvstore"
@@ -18,6 +19,14 @@ const idlePoll = 5 * time.Millisecond
 
 // errDialLeft means that a request has sent nothing, and should try an open connection.
 var errDialLeft = errors.New("the request no longer waits for this connection")
+
+// mayWait is [kvstore.MayWait] for this pool. An application's *sql.DB may keep its connections forever.
+func (p *pool) mayWait(ctx context.Context) bool {
+	if p.owned {
+		return kvstore.MayWait(ctx, connectionLifetime)
+	}
+	return kvstore.MayWait(ctx, math.MaxInt64)
+}
 
 // dial returns an idle or new connection, unless the request has left in the meantime.
 func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
@@ -35,7 +44,7 @@ func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 // errDialLeft, and the session never sends the request. responses is s.responses at the start of the turn.
 func (s *session) await(done <-chan struct{}, responses uint64) error {
 	var check <-chan time.Time
-	if kvstore.MayWait(s.caller) {
+	if s.mayWait(s.caller) {
 		check = time.After(patience(s.caller))
 	}
 	for {

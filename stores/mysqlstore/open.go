@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -78,7 +77,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	limit := connectionLimit(dsn)
 	db.SetMaxOpenConns(limit)
 	db.SetMaxIdleConns(limit)
-	db.SetConnMaxLifetime(3 * time.Minute) // follows DNS changes, and precedes most idle timeouts
+	db.SetConnMaxLifetime(connectionLifetime)
 	t := &table{pool: newPool(db, true, limit)}
 	s, err := newStore(query.Get("name"), t, []Option{Table(cmp.Or(query.Get("table"), defaultTable))})
 	if err != nil {

@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 const (
 	// maxConnections is the most that a store uses at a time, including those of abandoned requests.
 	maxConnections = 16
+	// connectionLifetime applies to an owned pool. It follows DNS changes, and precedes most idle timeouts.
+	connectionLifetime = 3 * time.Minute
 	// drainLimit is how long a request keeps its connection after its caller has given up. It exceeds
 	// the server's waits for locks, which InnoDB ends up to a second late.
 	drainLimit = 3 * time.Second
@@ -117,7 +118,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && kvstore.MayWait(ctx) {
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && t.mayWait(ctx) {
 			if found := t.awaitIdle(ctx, responses); found {
 				return result{}, errDialLeft
 			}

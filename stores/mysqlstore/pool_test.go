@@ -4,10 +4,16 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 // idleServer accepts any number of connections, on which the tests run no statements.
@@ -44,6 +50,45 @@ func TestPoolRecoversAfterAllItsConnectionsWereSilentlyDropped(t *testing.T) {
 			calls.Wait()
 			if err := call(false); err != nil {
 				t.Errorf("with %d connections: %v", limit, err)
+			}
+		})
+	}
+}
+
+// waitProbe fails every request, and records whether one might have waited for an open connection.
+type waitProbe struct {
+	*table
+	waited atomic.Bool
+}
+
+func (w *waitProbe) Get(ctx context.Context, _ ...string) ([]kvstore.Item, kvstore.Status, error) {
+	w.waited.CompareAndSwap(false, w.mayWait(ctx))
+	return nil, kvstore.Status{}, quorum.Undelivered(errors.New("no server"))
+}
+
+func TestReleaseMayWaitAsLongAsThePoolCouldHaveKeptItsConnections(t *testing.T) {
+	for _, c := range []struct {
+		owned bool
+		pause time.Duration
+		want  bool
+	}{
+		{true, connectionLifetime - time.Second, true},
+		{true, connectionLifetime, false},
+		{false, 24 * time.Hour, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			probe := &waitProbe{table: &table{pool: newPool(sql.OpenDB(idleServer{}), c.owned, maxConnections)}}
+			defer probe.db.Close()
+			s, err := kvstore.New("a", probe, kvstore.Config{Kind: "mysql", Close: probe.close})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			r := quorum.Request{Key: "k", Owner: quorum.Owner{ID: quorum.OwnerID{1}}, TTL: time.Minute, MaxTTL: time.Minute, Limit: time.Second}
+			_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), r)
+			time.Sleep(c.pause)
+			if err := s.Release(t.Context(), r); probe.waited.Load() != c.want {
+				t.Errorf("%+v: the release (%v) may wait: %v", c, err, !c.want)
 			}
 		})
 	}

@@ -1,0 +1,35 @@
+package kvstore
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// A semaphore's requests share connections, so they leave few idle ones behind. This file lets holders wait for
+// those if the driver cannot open more.
+
+type waitPermitKey struct{}
+
+// waitPermit is in the context of a turn that serves a holder after a semaphore.
+type waitPermit struct {
+	shared time.Time // see scheduler.shared
+}
+
+// MayWait reports whether the request to a [Pool] that has the context ctx should wait for an open connection if
+// a new one fails or hangs. That holds for renewals and releases after the store has kept the pool small for a
+// semaphore, until the pool would have closed further connections anyway. lifetime is the longest that it keeps one.
+// Other requests should fail, because they would overload the open connections.
+func MayWait(ctx context.Context, lifetime time.Duration) bool {
+	p, ok := ctx.Value(waitPermitKey{}).(waitPermit)
+	return ok && time.Since(p.shared) < lifetime
+}
+
+// turnContext returns the context with the values for a turn of the given jobs. s.mu must be held.
+func (s *scheduler) turnContext(jobs []*job) context.Context {
+	servesHolder := slices.ContainsFunc(jobs, func(j *job) bool { return j.kind == holding })
+	if !servesHolder || s.shared.IsZero() {
+		return jobs[0].ctx
+	}
+	return context.WithValue(jobs[0].ctx, waitPermitKey{}, waitPermit{s.shared})
+}
