@@ -13,7 +13,14 @@ type waitPermitKey struct{}
 
 // waitPermit is in the context of a turn that serves a holder after a semaphore.
 type waitPermit struct {
-	shared time.Time // see scheduler.shared
+	scheduler *scheduler
+	shared    time.Time // see scheduler.shared
+}
+
+// dialFailure is the latest report of [NoteFailedDial].
+type dialFailure struct {
+	at  time.Time
+	err error
 }
 
 // MayWait reports whether the request to a [Pool] that has the context ctx should wait for an open connection if
@@ -25,11 +32,21 @@ func MayWait(ctx context.Context, lifetime time.Duration) bool {
 	return ok && time.Since(p.shared) < lifetime
 }
 
+// NoteFailedDial tells the store why the request that has the context ctx got no new connection. A request that
+// waits because of [MayWait] may never return that error, so those that time out behind it report it instead.
+func NoteFailedDial(ctx context.Context, err error) {
+	if p, ok := ctx.Value(waitPermitKey{}).(waitPermit); ok && err != nil {
+		p.scheduler.mu.Lock()
+		defer p.scheduler.mu.Unlock()
+		p.scheduler.failedDial = dialFailure{time.Now(), withoutOutcome(err)}
+	}
+}
+
 // turnContext returns the context with the values for a turn of the given jobs. s.mu must be held.
 func (s *scheduler) turnContext(jobs []*job) context.Context {
 	servesHolder := slices.ContainsFunc(jobs, func(j *job) bool { return j.kind == holding })
 	if !servesHolder || s.shared.IsZero() {
 		return jobs[0].ctx
 	}
-	return context.WithValue(jobs[0].ctx, waitPermitKey{}, waitPermit{s.shared})
+	return context.WithValue(jobs[0].ctx, waitPermitKey{}, waitPermit{s, s.shared})
 }

@@ -2,11 +2,16 @@ package kvstore_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -55,5 +60,48 @@ func TestOnlyHoldersMayWaitForAConnectionAndOnlyAfterASemaphore(t *testing.T) {
 		cycle("within the lifetime", true)
 		time.Sleep(time.Minute)
 		cycle("after the lifetime", false)
+	})
+}
+
+// stuckPool lets each read wait until its timeout, after it has reported dialErr.
+type stuckPool struct {
+	pooledPipeline
+	dialErr error
+}
+
+func (*stuckPool) Connections() int { return 1 }
+
+func (p *stuckPool) Get(ctx context.Context, _ ...string) ([]kvstore.Item, kvstore.Status, error) {
+	kvstore.NoteFailedDial(ctx, p.dialErr)
+	<-ctx.Done()
+	return nil, kvstore.Status{}, ctx.Err()
+}
+
+func TestTimeoutInTheQueueNamesOnlyADialThatFailedMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t)
+		driver := &stuckPool{pooledPipeline: pooledPipeline{newPool(s.server, ms, ms, 0)}}
+		store := s.client(driver)
+		ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), time.Second)
+		defer cancel()
+		slot := request("k#1")
+		slot.Limit = time.Second
+		_, _ = store.Acquire(ctx, slot)
+		for _, driver.dialErr = range []error{quorum.Undelivered(fs.ErrPermission), nil} {
+			time.Sleep(time.Second)
+			errs := make([]error, 20)
+			var releases sync.WaitGroup
+			for i := range errs {
+				releases.Go(func() { // exits with ctx
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					errs[i] = store.Release(ctx, request(fmt.Sprint("k", i)))
+				})
+			}
+			releases.Wait()
+			if err := errors.Join(errs...); errors.Is(err, fs.ErrPermission) != (driver.dialErr != nil) {
+				t.Errorf("with the dial error %v, the releases returned:\n%v", driver.dialErr, err)
+			}
+		}
 	})
 }

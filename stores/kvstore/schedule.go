@@ -9,6 +9,7 @@ import (
 	"time"
 
 	batching "github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // kind classifies jobs.
@@ -57,8 +58,9 @@ type scheduler struct {
 	shared  time.Time     // when a job last shared its caller's connections
 	drained chan struct{} // set by close, and closed when no turn is running
 
-	backoff backoff
-	pool    Pool // nil if the driver is not one
+	backoff    backoff
+	failedDial dialFailure
+	pool       Pool // nil if the driver is not one
 }
 
 // group identifies jobs that can share a turn. A group has one turn at a time, so that a client's
@@ -220,6 +222,8 @@ func (s *scheduler) explain(j *job) error {
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):
 		return fmt.Errorf("%w while backing off: %w", context.DeadlineExceeded, s.backoff.cause)
+	case !s.failedDial.at.Before(j.ready):
+		return request.Classify(fmt.Errorf("timed out: %w", s.failedDial.err), context.DeadlineExceeded)
 	}
 	return fmt.Errorf("timed out behind this client's other requests, because the server is slow or overloaded; reduce the load or raise CallLimit: %w",
 		context.DeadlineExceeded)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +20,17 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/mysqlstore"
 )
+
+// behindProxy returns a store with an open connection through a proxy, and a function that alters its account.
+func behindProxy(t *testing.T, n *node) (s *mysqlstore.Store, proxy *testserver.Proxy, alter func(clause string)) {
+	table := newName()
+	voting(t, open(t, at(n.Addr, table)))
+	user, dsn := account(t, n, table, "")
+	n.Exec(t, fmt.Sprintf(grant, table, user))
+	proxy = testserver.NewProxy(t, n.Addr)
+	s = setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+	return s, proxy, func(clause string) { n.Exec(t, "ALTER USER "+user+" "+clause) }
+}
 
 // useSemaphore sends a request as a semaphore does, after which releases may wait for an open connection.
 func useSemaphore(t *testing.T, s *mysqlstore.Store) {
@@ -53,23 +65,19 @@ func TestReleasesShareTheOpenConnectionsIfNewOnesFail(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *flavor) {
 		for _, fault := range []string{"IDENTIFIED BY 'new'", "ACCOUNT LOCK", "draining proxy"} {
 			t.Run(fault, func(t *testing.T) {
-				n, table := f.shared(t), newName()
-				voting(t, open(t, at(n.Addr, table)))
-				user, dsn := account(t, n, table, "")
-				n.Exec(t, fmt.Sprintf(grant, table, user))
-				proxy := testserver.NewProxy(t, n.Addr)
-				s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+				n := f.shared(t)
+				s, proxy, alter := behindProxy(t, n)
 				release := acquireInTurn(t, s, 50, time.Minute)
 				proxy.Delay(time.Millisecond) // so that the requests overlap
 				if fault == "draining proxy" {
 					proxy.Redirect("") // cannot be dialed
 				} else {
-					n.Exec(t, "ALTER USER "+user+" "+fault)
+					alter(fault)
 				}
 				release()
 
 				proxy.Redirect(n.Addr)
-				n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'hunter2' ACCOUNT UNLOCK")
+				alter("IDENTIFIED BY 'hunter2' ACCOUNT UNLOCK")
 				acceptance.Await(t, "the store to use all its turns again", func() bool {
 					burst(t, s)
 					return s.BusyTurns() == 0
@@ -97,15 +105,10 @@ func TestReleasesShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
 
 // A store that shrank would still fail calls after new connections work again.
 func TestRejectedLoginBesideAWorkingConnectionIsReportedAndCostsNoTurn(t *testing.T) {
-	n, table := mariaDB.shared(t), newName()
-	setUp(t, open(t, at(n.Addr, table)))
-	user, dsn := account(t, n, table, "")
-	n.Exec(t, fmt.Sprintf(grant, table, user))
-	proxy := testserver.NewProxy(t, n.Addr)
-	s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
 	pool := s.Driver().(kvstore.Pool)
 	before := pool.Connections()
-	n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'new'")
+	alter("IDENTIFIED BY 'new'")
 	proxy.Silence()
 	put := func(key string) error {
 		_, err := s.Driver().Put(t.Context(), key, []byte("1"), "")
@@ -168,14 +171,9 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 }
 
 func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T) {
-	n, table := mariaDB.shared(t), newName()
-	setUp(t, open(t, at(n.Addr, table)))
-	user, dsn := account(t, n, table, "")
-	n.Exec(t, fmt.Sprintf(grant, table, user))
-	proxy := testserver.NewProxy(t, n.Addr)
-	s := setUp(t, open(t, strings.Replace(dsn, n.Addr, proxy.Addr, 1)))
+	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
 	useSemaphore(t, s)
-	n.Exec(t, "ALTER USER "+user+" IDENTIFIED BY 'new'")
+	alter("IDENTIFIED BY 'new'")
 	proxy.DropExisting()
 	ctx, cancel := context.WithCancel(t.Context())
 	var hung sync.WaitGroup
@@ -195,4 +193,27 @@ func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T)
 		cancel()
 		return errors.Is(<-released, context.Canceled)
 	})
+}
+
+func TestReleasesThatTimeOutBehindWaitingOnesReportTheRejectedLogin(t *testing.T) {
+	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
+	useSemaphore(t, s)
+	alter("IDENTIFIED BY 'new'")
+	proxy.Delay(20 * time.Millisecond) // the open connection then serves at most 50 of the releases in time
+	errs := make([]error, 300)
+	var releases sync.WaitGroup
+	for i := range errs {
+		releases.Go(func() { // exits with ctx
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			errs[i] = s.Release(ctx, newRequest(newName()))
+		})
+	}
+	releases.Wait()
+	explained := func(err error) bool {
+		return errors.Is(err, context.DeadlineExceeded) && errors.Is(err, fs.ErrPermission)
+	}
+	if !slices.ContainsFunc(errs, explained) {
+		t.Errorf("no timeout names the rejected login; the last release returned %v", errs[len(errs)-1])
+	}
 }

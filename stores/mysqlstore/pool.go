@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 const (
@@ -153,7 +154,11 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
-		return result{}, s.explain(fmt.Errorf("connect: %w", err))
+		err = s.explain(fmt.Errorf("connect: %w", err))
+		if failed := ctx.Err() == nil && !errors.Is(err, errDialLeft); failed {
+			kvstore.NoteFailedDial(s.caller, err)
+		}
+		return result{}, err
 	}
 	defer s.inUse.Add(-1)
 	defer conn.Close()
