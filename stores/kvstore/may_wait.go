@@ -19,26 +19,29 @@ type waitPermit struct {
 
 // dialFailure is the latest report of [NoteFailedDial].
 type dialFailure struct {
-	at  time.Time
-	err error
+	at      time.Time
+	message string // not the error, whose kind would look like the server's response to another request
 }
 
 // MayWait reports whether the request to a [Pool] that has the context ctx should wait for an open connection if
-// a new one fails or hangs. That holds for renewals and releases after the store has kept the pool small for a
-// semaphore, until the pool would have closed further connections anyway. lifetime is the longest that it keeps one.
-// Other requests should fail, because they would overload the open connections.
+// a new one fails or hangs. It returns true for renewals and releases within lifetime of a semaphore's last request,
+// because a semaphore keeps the pool small. Other requests should fail, because they would overload the open
+// connections. Pass the pool's maximum connection lifetime, or math.MaxInt64 if it has none.
 func MayWait(ctx context.Context, lifetime time.Duration) bool {
 	p, ok := ctx.Value(waitPermitKey{}).(waitPermit)
 	return ok && time.Since(p.shared) < lifetime
 }
 
 // NoteFailedDial tells the store why the request that has the context ctx got no new connection. A request that
-// waits because of [MayWait] may never return that error, so those that time out behind it report it instead.
+// waits because of [MayWait] may never return that error, so those that time out behind it include its message, which
+// must contain no secret.
+//
+// It does nothing unless ctx belongs to a renewal or release after a semaphore.
 func NoteFailedDial(ctx context.Context, err error) {
 	if p, ok := ctx.Value(waitPermitKey{}).(waitPermit); ok && err != nil {
 		p.scheduler.mu.Lock()
 		defer p.scheduler.mu.Unlock()
-		p.scheduler.failedDial = dialFailure{time.Now(), withoutOutcome(err)}
+		p.scheduler.failedDial = dialFailure{time.Now(), err.Error()}
 	}
 }
 

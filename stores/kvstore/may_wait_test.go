@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -99,8 +100,12 @@ func TestTimeoutInTheQueueNamesOnlyADialThatFailedMeanwhile(t *testing.T) {
 				})
 			}
 			releases.Wait()
-			if err := errors.Join(errs...); errors.Is(err, fs.ErrPermission) != (driver.dialErr != nil) {
+			err := errors.Join(errs...)
+			if named := strings.Contains(err.Error(), fs.ErrPermission.Error()); named != (driver.dialErr != nil) {
 				t.Errorf("with the dial error %v, the releases returned:\n%v", driver.dialErr, err)
+			}
+			if errors.Is(err, fs.ErrPermission) { // Check and Init would take that for the server's response
+				t.Error("a request that was never sent counts as denied")
 			}
 		}
 	})

@@ -223,7 +223,7 @@ func (s *scheduler) explain(j *job) error {
 	case time.Now().Before(s.backoff.resume):
 		return fmt.Errorf("%w while backing off: %w", context.DeadlineExceeded, s.backoff.cause)
 	case !s.failedDial.at.Before(j.ready):
-		return request.Classify(fmt.Errorf("timed out: %w", s.failedDial.err), context.DeadlineExceeded)
+		return request.Classify(errors.New("timed out, and a new connection failed: "+s.failedDial.message), context.DeadlineExceeded)
 	}
 	return fmt.Errorf("timed out behind this client's other requests, because the server is slow or overloaded; reduce the load or raise CallLimit: %w",
 		context.DeadlineExceeded)

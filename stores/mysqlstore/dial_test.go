@@ -211,7 +211,7 @@ func TestReleasesThatTimeOutBehindWaitingOnesReportTheRejectedLogin(t *testing.T
 	}
 	releases.Wait()
 	explained := func(err error) bool {
-		return errors.Is(err, context.DeadlineExceeded) && errors.Is(err, fs.ErrPermission)
+		return errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "Access denied")
 	}
 	if !slices.ContainsFunc(errs, explained) {
 		t.Errorf("no timeout names the rejected login; the last release returned %v", errs[len(errs)-1])
