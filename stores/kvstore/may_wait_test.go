@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -64,16 +63,18 @@ func TestOnlyHoldersMayWaitForAConnectionAndOnlyAfterASemaphore(t *testing.T) {
 	})
 }
 
-// stuckPool lets each read wait until its timeout, after it has reported dialErr.
+// stuckPool lets each read wait until its timeout, after it has reported any rejected login.
 type stuckPool struct {
 	pooledPipeline
-	dialErr error
+	rejectsLogins atomic.Bool
 }
 
 func (*stuckPool) Connections() int { return 1 }
 
 func (p *stuckPool) Get(ctx context.Context, _ ...string) ([]kvstore.Item, kvstore.Status, error) {
-	kvstore.NoteFailedDial(ctx, p.dialErr)
+	if p.rejectsLogins.Load() {
+		kvstore.NoteFailedDial(ctx, fs.ErrPermission)
+	}
 	<-ctx.Done()
 	return nil, kvstore.Status{}, ctx.Err()
 }
@@ -88,7 +89,8 @@ func TestTimeoutInTheQueueNamesOnlyADialThatFailedMeanwhile(t *testing.T) {
 		slot := request("k#1")
 		slot.Limit = time.Second
 		_, _ = store.Acquire(ctx, slot)
-		for _, driver.dialErr = range []error{quorum.Undelivered(fs.ErrPermission), nil} {
+		for _, rejects := range []bool{true, false} {
+			driver.rejectsLogins.Store(rejects)
 			time.Sleep(time.Second)
 			errs := make([]error, 20)
 			var releases sync.WaitGroup
@@ -101,8 +103,8 @@ func TestTimeoutInTheQueueNamesOnlyADialThatFailedMeanwhile(t *testing.T) {
 			}
 			releases.Wait()
 			err := errors.Join(errs...)
-			if named := strings.Contains(err.Error(), fs.ErrPermission.Error()); named != (driver.dialErr != nil) {
-				t.Errorf("with the dial error %v, the releases returned:\n%v", driver.dialErr, err)
+			if named := strings.Contains(err.Error(), fs.ErrPermission.Error()); named != rejects {
+				t.Errorf("logins are rejected: %v; the releases returned:\n%v", rejects, err)
 			}
 			if errors.Is(err, fs.ErrPermission) { // Check and Init would take that for the server's response
 				t.Error("a request that was never sent counts as denied")
