@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -55,6 +57,21 @@ func TestPoolRecoversAfterAllItsConnectionsWereSilentlyDropped(t *testing.T) {
 	}
 }
 
+func requestFor(key string) quorum.Request {
+	return quorum.Request{Key: key, Owner: quorum.Owner{ID: quorum.OwnerID{1}}, TTL: time.Minute, MaxTTL: time.Minute, Limit: time.Second}
+}
+
+// storeAfterSemaphore returns a store that has sent a request as a semaphore does.
+func storeAfterSemaphore(t *testing.T, d kvstore.Driver, p *pool) *kvstore.Store {
+	s, err := kvstore.New("a", d, kvstore.Config{Kind: "mysql", Close: p.close})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), requestFor("k"))
+	return s
+}
+
 // waitProbe fails every request, and records whether one might have waited for an open connection.
 type waitProbe struct {
 	*table
@@ -79,16 +96,49 @@ func TestReleaseMayWaitAsLongAsThePoolCouldHaveKeptItsConnections(t *testing.T) 
 		synctest.Test(t, func(t *testing.T) {
 			probe := &waitProbe{table: &table{pool: newPool(sql.OpenDB(idleServer{}), c.owned, maxConnections)}}
 			defer probe.db.Close()
-			s, err := kvstore.New("a", probe, kvstore.Config{Kind: "mysql", Close: probe.close})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.Close()
-			r := quorum.Request{Key: "k", Owner: quorum.Owner{ID: quorum.OwnerID{1}}, TTL: time.Minute, MaxTTL: time.Minute, Limit: time.Second}
-			_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), r)
+			s := storeAfterSemaphore(t, probe, probe.pool)
 			time.Sleep(c.pause)
-			if err := s.Release(t.Context(), r); probe.waited.Load() != c.want {
+			if err := s.Release(t.Context(), requestFor("k")); probe.waited.Load() != c.want {
 				t.Errorf("%+v: the release (%v) may wait: %v", c, err, !c.want)
+			}
+		})
+	}
+}
+
+var errNoHandshake = errors.New("no handshake")
+
+// silentServer fails each dial after a delay, or when the dial is abandoned.
+type silentServer struct {
+	driver.Connector
+	delay time.Duration
+}
+
+func (s silentServer) Connect(ctx context.Context) (driver.Conn, error) {
+	select {
+	case <-time.After(s.delay):
+	case <-ctx.Done():
+	}
+	return nil, errNoHandshake
+}
+
+func TestTimeoutsNameAFailedDialButNotAnAbandonedOne(t *testing.T) {
+	for delay, want := range map[time.Duration]bool{drainLimit / 2: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			table := &table{pool: newPool(sql.OpenDB(silentServer{delay: delay}), true, 1)}
+			s := storeAfterSemaphore(t, table, table.pool)
+			errs := make([]error, 200)
+			var releases sync.WaitGroup
+			for i := range errs {
+				releases.Go(func() { // exits with ctx
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					errs[i] = s.Release(ctx, requestFor(fmt.Sprint("k", i)))
+				})
+				time.Sleep(drainLimit / 50) // the releases outlast several dials
+			}
+			releases.Wait()
+			if named := strings.Contains(fmt.Sprint(errs), errNoHandshake.Error()); named != want {
+				t.Errorf("dials fail after %v: a release names their error: %v, want %v", delay, named, want)
 			}
 		})
 	}
