@@ -33,8 +33,8 @@ func MayWait(ctx context.Context, lifetime time.Duration) bool {
 }
 
 // NoteFailedDial tells the store why the request that has the context ctx got no new connection. A request that
-// waits because of [MayWait] may never return that error, so those that time out behind it include its message, which
-// must contain no secret.
+// waits because of [MayWait] may never return that error. The store therefore adds the message of err to the timeouts
+// of queued requests. The message must contain no secret.
 //
 // It does nothing unless ctx belongs to a renewal or release after a semaphore.
 func NoteFailedDial(ctx context.Context, err error) {
@@ -47,8 +47,8 @@ func NoteFailedDial(ctx context.Context, err error) {
 
 // turnContext returns the context with the values for a turn of the given jobs. s.mu must be held.
 func (s *scheduler) turnContext(jobs []*job) context.Context {
-	servesHolder := slices.ContainsFunc(jobs, func(j *job) bool { return j.kind == holding })
-	if !servesHolder || s.shared.IsZero() {
+	isHolder := func(j *job) bool { return j.kind == holding }
+	if s.shared.IsZero() || !slices.ContainsFunc(jobs, isHolder) {
 		return jobs[0].ctx
 	}
 	return context.WithValue(jobs[0].ctx, waitPermitKey{}, waitPermit{s, s.shared})

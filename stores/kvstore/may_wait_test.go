@@ -16,6 +16,16 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// useSemaphore sends a request as a semaphore does.
+func useSemaphore(t *testing.T, store *kvstore.Store) error {
+	slot := request("k#1")
+	slot.Limit = time.Second // leaves time to share a connection
+	ctx, cancel := context.WithTimeout(t.Context(), slot.Limit)
+	defer cancel()
+	_, err := store.Acquire(batch.WithOrigin(ctx, batch.Origin{Caller: new(batch.Caller)}), slot)
+	return err
+}
+
 // waitRecorder records whether the latest write may wait for a connection.
 type waitRecorder struct {
 	pooledPipeline
@@ -51,10 +61,7 @@ func TestOnlyHoldersMayWaitForAConnectionAndOnlyAfterASemaphore(t *testing.T) {
 			}
 		}
 		cycle("before", false)
-		slot := request("k#1")
-		slot.Limit = time.Second // leaves time to share a connection
-		_, err := store.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), slot)
-		check(t, err)
+		check(t, useSemaphore(t, store))
 		cycle("after", true)
 		time.Sleep(9 * time.Minute)
 		cycle("within the lifetime", true)
@@ -84,11 +91,7 @@ func TestTimeoutInTheQueueNamesOnlyADialThatFailedMeanwhile(t *testing.T) {
 		s := newScene(t)
 		driver := &stuckPool{pooledPipeline: pooledPipeline{newPool(s.server, ms, ms, 0)}}
 		store := s.client(driver)
-		ctx, cancel := context.WithTimeout(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), time.Second)
-		defer cancel()
-		slot := request("k#1")
-		slot.Limit = time.Second
-		_, _ = store.Acquire(ctx, slot)
+		_ = useSemaphore(t, store) // times out
 		for _, rejects := range []bool{true, false} {
 			driver.rejectsLogins.Store(rejects)
 			time.Sleep(time.Second)

@@ -213,6 +213,7 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 
 // explain returns the error of a job that got no turn. s.mu must be held.
 func (s *scheduler) explain(j *job) error {
+	dialFailedMeanwhile := !s.failedDial.at.Before(j.ready)
 	switch {
 	case s.drained != nil:
 		return errClosed
@@ -222,7 +223,7 @@ func (s *scheduler) explain(j *job) error {
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):
 		return fmt.Errorf("%w while backing off: %w", context.DeadlineExceeded, s.backoff.cause)
-	case !s.failedDial.at.Before(j.ready):
+	case dialFailedMeanwhile:
 		return request.Classify(errors.New("timed out, and a new connection failed: "+s.failedDial.message), context.DeadlineExceeded)
 	}
 	return fmt.Errorf("timed out behind this client's other requests, because the server is slow or overloaded; reduce the load or raise CallLimit: %w",
