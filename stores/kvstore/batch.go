@@ -288,13 +288,21 @@ func (s *snapshot) confirmedBy(v *view) bool {
 
 // put writes a key and then reads it and the record. version is empty after a conflict. v is nil if
 // nothing was read, which a driver without a pipeline avoids after a conflict or if !verify. A pipeline
-// also reads a key that is contended, because the next attempt after a conflict needs it.
+// also reads a key that is contended, because the next attempt after a conflict needs it. A [costlyReader]
+// does that only after the conflict.
 func (s *Store) put(ctx context.Context, key string, data []byte, expect string, verify, contended bool) (version string, current Item, v *view, err error) {
 	began := s.config.Clock.Now()
 	if p, ok := s.driver.(Pipeliner); ok && (verify || contended) {
 		var items []Item
 		var status Status
-		version, items, status, err = p.PutGet(ctx, key, data, expect, key, recordKey)
+		if c, isCostly := p.(costlyReader); isCostly && !verify {
+			version, items, status, err = c.PutOrGet(ctx, key, data, expect, key, recordKey)
+			if err == nil && version != "" {
+				return version, Item{data, version}, nil, nil
+			}
+		} else {
+			version, items, status, err = p.PutGet(ctx, key, data, expect, key, recordKey)
+		}
 		if err == nil {
 			items, v, err = s.parse(items, 1, status, began)
 		}

@@ -104,3 +104,12 @@ type Pipeliner interface {
 	// quorum.Undelivered only if the write was not applied.
 	PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
 }
+
+// costlyReader is implemented by the MongoDB driver, whose Get takes three requests and a replicated write.
+// Its methods omit the reads on which no decision depends. It is not part of the API.
+type costlyReader interface {
+	// PeekItem returns the version of an item that the server has now, even if it is not committed.
+	PeekItem(ctx context.Context, key string) (Item, error)
+	// PutOrGet is PutGet, but reads only if the condition does not hold.
+	PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
+}

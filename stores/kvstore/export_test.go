@@ -23,3 +23,9 @@ func (s *Store) WaiterRecords(key string) int {
 	defer s.mu.Unlock()
 	return len(s.waiters[key])
 }
+
+// Peek polls a lock with a peek, regardless of the age of the view.
+func (s *Store) Peek(ctx context.Context, key string) error {
+	_, err := s.peek(ctx, s.driver.(costlyReader), key)
+	return err
+}

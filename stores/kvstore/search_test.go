@@ -35,7 +35,9 @@ type schedule struct {
 	skew   time.Duration // between the machines that report the time
 	yield  chan struct{}
 	over   bool
+	peeks  bool // the clients use a peekingLink
 
+	peeked   []kvstore.Item
 	delayed  []func() // writes that are still in transit
 	replicas []func()
 	leases   map[quorum.Owner]lease
@@ -110,6 +112,36 @@ func (l link) List(ctx context.Context, prefix, cursor string) (map[string]kvsto
 	return l.server.List(ctx, prefix, cursor)
 }
 
+// peekingLink also returns versions that are outdated or were lost.
+type peekingLink struct {
+	pipelined
+	link link
+}
+
+func (p peekingLink) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+	l := p.link
+	if err := l.wait(); err != nil {
+		return kvstore.Item{}, err
+	}
+	items, _, _ := l.server.Get(ctx, key)
+	l.peeked = append(l.peeked, items[0])
+	if l.rand.IntN(4) == 0 {
+		return l.peeked[l.rand.IntN(len(l.peeked))], nil
+	}
+	return items[0], nil
+}
+
+func (p peekingLink) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
+	return putOrGet(ctx, p, key, value, expect, keys)
+}
+
+// poll sometimes replaces the client's cached lock with the result of a peek.
+func (w *schedule) poll(s *kvstore.Store, key string) {
+	if w.peeks && w.rand.IntN(2) == 0 {
+		_ = s.Peek(context.Background(), key)
+	}
+}
+
 // vote sends an Acquire or Extend, and checks a grant against all other leases.
 func (w *schedule) vote(do func(context.Context, quorum.Request) (quorum.Grant, error), r *quorum.Request) error {
 	until, highest := w.clock.Now().Add(r.TTL), w.highest
@@ -154,19 +186,23 @@ func (w *schedule) client(s *kvstore.Store, id byte) {
 		case 2:
 			r.Wait, r.Keep, r.Claim = quorum.WaitTake, time.Second, time.Second
 		}
+		w.poll(s, r.Key)
 		err := w.vote(s.Acquire, &r)
 		if quorum.OutcomeOf(err) == quorum.OutcomeQuarantined {
 			w.recover(s, r)
 		}
 		if err != nil && w.rand.IntN(2) == 0 {
+			w.poll(s, r.Key)
 			err = w.vote(s.Acquire, &r) // the same attempt
 		}
 		for err == nil && w.rand.IntN(2) == 0 {
+			w.poll(s, r.Key)
 			err = w.vote(s.Extend, &r)
 		}
 		if w.rand.IntN(3) > 0 { // otherwise the holder crashes
 			delete(w.leases, r.Owner)
 			r.Entomb = err != nil && w.rand.IntN(4) == 0
+			w.poll(s, r.Key)
 			_ = s.Release(context.Background(), r)
 		}
 	}
@@ -200,7 +236,9 @@ func (w *schedule) run() {
 	for id := range byte(4) {
 		l := link{w, make(chan struct{})}
 		var d kvstore.Driver = l
-		if w.rand.IntN(2) == 0 {
+		if w.peeks {
+			d = peekingLink{pipelined{l}, l}
+		} else if w.rand.IntN(2) == 0 {
 			d = pipelined{l}
 		}
 		rate := []float64{1, 1, 0, 0.5, 2}[w.rand.IntN(5)] // the store must not trust its own clock
@@ -242,10 +280,15 @@ func (w *schedule) run() {
 // TestRandomSchedules checks mutual exclusion and token order on one store whose reads are not atomic,
 // whose writes are delayed and lost, whose clocks are coarse and skewed, and which is wiped and fails over.
 func TestRandomSchedules(t *testing.T) {
+	t.Run("reads", func(t *testing.T) { exploreSchedules(t, false) })
+	t.Run("peeks", func(t *testing.T) { exploreSchedules(t, true) })
+}
+
+func exploreSchedules(t *testing.T, peeks bool) {
 	grants := 0
 	for seed := range uint64(*seeds) {
 		synctest.Test(t, func(t *testing.T) {
-			w := &schedule{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), yield: make(chan struct{}), leases: map[quorum.Owner]lease{}}
+			w := &schedule{t: t, seed: seed, peeks: peeks, rand: rand.New(rand.NewPCG(seed, 0)), yield: make(chan struct{}), leases: map[quorum.Owner]lease{}}
 			w.run()
 			grants += w.grants
 		})

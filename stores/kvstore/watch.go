@@ -94,12 +94,12 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			continue
 		case <-timer.C:
 		}
-		snap, err := s.pollOnce(ctx, r, w, gathers)
+		e, err := s.pollOnce(ctx, r, w, gathers)
 		if err != nil {
 			return err
 		}
 		if polled.IsZero() {
-			w.start(snap.entry)
+			w.start(e)
 		}
 		polled = time.Now()
 	}
@@ -140,13 +140,17 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches. If gathers is true, a
 // shared read waits for the caller's other requests.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers bool) (snap *snapshot, err error) {
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers bool) (e *entry, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
 		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
 		if gathers {
 			read.delay = batching.GatherTime
 		}
-		return s.readShared(ctx, local.origin.Caller, read)
+		snap, err := s.readShared(ctx, local.origin.Caller, read)
+		if err != nil {
+			return nil, err
+		}
+		return snap.entry, nil
 	}
 	select {
 	case s.polls <- struct{}{}:
@@ -157,10 +161,10 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gat
 	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
 		ctx, cancel := request.Bound(ctx, r.Limit)
 		defer cancel()
-		snap, err = s.read(ctx, r.Key)
+		e, err = s.refresh(ctx, r.Key)
 		return err
 	})
-	return snap, err
+	return e, err
 }
 
 // interval returns the time between polls. It is a tenth of the time for which the key has been held,

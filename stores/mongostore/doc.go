@@ -13,6 +13,8 @@
 //     rolled back. A call that has nothing to write updates a barrier document, which a deposed
 //     primary cannot commit. The read concern "linearizable" would cover only one document, and is
 //     not durable if writeConcernMajorityJournalDefault is false.
+//   - A poll may instead use the read concern "local". Its result only wakes a waiter and supplies the
+//     expected version for a conditional write, so it may be outdated or rolled back.
 //   - A failed condition commits nothing, so a deposed primary can report one. It stands only if a
 //     read confirms it.
 //   - The time and the epoch come from the primary, after the read. An election loses no data and

@@ -113,15 +113,18 @@ func (d *driver) barrier(ctx context.Context) (bson.Timestamp, error) {
 	return at, err
 }
 
-// page reads matching items after a cursor from the snapshot at a timestamp.
-func (d *driver) page(ctx context.Context, at bson.Timestamp, match bson.M, cursor string) (items map[string]kvstore.Item, next string, err error) {
+// snapshotAt returns the read concern for the snapshot at a timestamp.
+func snapshotAt(at bson.Timestamp) bson.M { return bson.M{"level": "snapshot", "atClusterTime": at} }
+
+// page reads matching items after a cursor, with a read concern.
+func (d *driver) page(ctx context.Context, concern, match bson.M, cursor string) (items map[string]kvstore.Item, next string, err error) {
 	if cursor != "" {
 		match["$gt"] = cursor
 	}
 	var r reply
 	if err := d.run(ctx, bson.D{{Key: "find", Value: d.collection}, {Key: "filter", Value: bson.M{"_id": match}},
 		{Key: "sort", Value: bson.M{"_id": 1}}, {Key: "limit", Value: pageSize}, {Key: "singleBatch", Value: true},
-		{Key: "readConcern", Value: bson.M{"level": "snapshot", "atClusterTime": at}}}, &r); err != nil {
+		{Key: "readConcern", Value: concern}}, &r); err != nil {
 		return nil, "", err
 	}
 	items, size := map[string]kvstore.Item{}, 0
@@ -140,7 +143,7 @@ func (d *driver) page(ctx context.Context, at bson.Timestamp, match bson.M, curs
 func (d *driver) read(ctx context.Context, at bson.Timestamp, keys []string) ([]kvstore.Item, error) {
 	items := make([]kvstore.Item, len(keys))
 	for cursor, more := "", len(keys) > 0; more; more = cursor != "" {
-		page, next, err := d.page(ctx, at, bson.M{"$in": keys}, cursor)
+		page, next, err := d.page(ctx, snapshotAt(at), bson.M{"$in": keys}, cursor)
 		if err != nil {
 			return nil, err
 		}
@@ -154,19 +157,22 @@ func (d *driver) read(ctx context.Context, at bson.Timestamp, keys []string) ([]
 	return items, nil
 }
 
+// readBack lists the keys to read after each result of a conditional write.
+type readBack struct{ applied, rejected []string }
+
 // change runs a statement that requires key to have the version expect, and then reads keys.
-func (d *driver) change(ctx context.Context, verb, list string, statement any, key, expect string, keys []string) (applied bool, items []kvstore.Item, err error) {
+func (d *driver) change(ctx context.Context, verb, list string, statement any, key, expect string, keys readBack) (applied bool, items []kvstore.Item, err error) {
 	for {
 		at, err := d.write(ctx, verb, list, statement)
 		if err != nil {
 			return false, nil, err
 		}
 		if !at.IsZero() {
-			items, err = d.read(ctx, at, keys)
+			items, err = d.read(ctx, at, keys.applied)
 			return true, items, err
 		}
 		if at, err = d.barrier(ctx); err == nil {
-			items, err = d.read(ctx, at, append([]string{key}, keys...))
+			items, err = d.read(ctx, at, append([]string{key}, keys.rejected...))
 		}
 		if err != nil {
 			return false, nil, quorum.Undelivered(err)
@@ -177,7 +183,7 @@ func (d *driver) change(ctx context.Context, verb, list string, statement any, k
 	}
 }
 
-func (d *driver) put(ctx context.Context, key string, value []byte, expect string, keys []string) (string, []kvstore.Item, error) {
+func (d *driver) put(ctx context.Context, key string, value []byte, expect string, keys readBack) (string, []kvstore.Item, error) {
 	doc := document{key, rand.Text(), value}
 	verb, list := "insert", "documents"
 	statement := any(doc)
@@ -203,20 +209,35 @@ func (d *driver) Get(ctx context.Context, keys ...string) (items []kvstore.Item,
 	return items, status, err
 }
 
+// PeekItem lets kvstore poll without a barrier. The item may be outdated or uncommitted.
+func (d *driver) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+	items, _, err := d.page(ctx, bson.M{"level": "local"}, bson.M{"$eq": key}, "")
+	return items[key], err
+}
+
 func (d *driver) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
-	version, _, err := d.put(ctx, key, value, expect, nil)
+	version, _, err := d.put(ctx, key, value, expect, readBack{})
 	return version, err
 }
 
 func (d *driver) PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []kvstore.Item, status kvstore.Status, err error) {
-	if version, items, err = d.put(ctx, key, value, expect, keys); err == nil {
+	if version, items, err = d.put(ctx, key, value, expect, readBack{applied: keys, rejected: keys}); err == nil {
+		status, err = d.status(ctx)
+	}
+	return version, items, status, err
+}
+
+// PutOrGet lets kvstore release a contended lock in one request. It reads only after a conflict.
+func (d *driver) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []kvstore.Item, status kvstore.Status, err error) {
+	version, items, err = d.put(ctx, key, value, expect, readBack{rejected: keys})
+	if err == nil && version == "" {
 		status, err = d.status(ctx)
 	}
 	return version, items, status, err
 }
 
 func (d *driver) Delete(ctx context.Context, key, expect string) error {
-	_, _, err := d.change(ctx, "delete", "deletes", bson.M{"q": bson.M{"_id": key, "version": expect}, "limit": 1}, key, expect, nil)
+	_, _, err := d.change(ctx, "delete", "deletes", bson.M{"q": bson.M{"_id": key, "version": expect}, "limit": 1}, key, expect, readBack{})
 	return err
 }
 
@@ -226,5 +247,5 @@ func (d *driver) List(ctx context.Context, prefix, cursor string) (map[string]kv
 	if err != nil {
 		return nil, "", err
 	}
-	return d.page(ctx, at, bson.M{"$regex": "^" + regexp.QuoteMeta(prefix)}, cursor)
+	return d.page(ctx, snapshotAt(at), bson.M{"$regex": "^" + regexp.QuoteMeta(prefix)}, cursor)
 }

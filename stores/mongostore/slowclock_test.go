@@ -20,6 +20,8 @@ var slowSince = time.Now()
 type pipeline interface {
 	kvstore.Driver
 	kvstore.Pipeliner
+	PeekItem(ctx context.Context, key string) (kvstore.Item, error)
+	PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error)
 }
 
 // slowClock scales the readings of the server's clock.
@@ -37,6 +39,11 @@ func (d slowClock) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvs
 
 func (d slowClock) PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
 	version, items, status, err := d.pipeline.PutGet(ctx, key, value, expect, keys...)
+	return version, items, slowed(status), err
+}
+
+func (d slowClock) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
+	version, items, status, err := d.pipeline.PutOrGet(ctx, key, value, expect, keys...)
 	return version, items, slowed(status), err
 }
 

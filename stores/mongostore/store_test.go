@@ -84,6 +84,21 @@ func testRequestsPerLock(t *testing.T, server *testserver.MongoDB) {
 	want("the acquisition of a cached key", "update find hello", func() { fresh(); acquire(); release(); r = request(r.Key) }, acquire)
 	want("a renewal", "update find hello", func() { fresh(); acquire() }, func() { acceptance.MustExtend(t, s, r) })
 	want("a release", "update", func() { fresh(); acquire() }, release)
+	share := func() {
+		fresh()
+		second := request(r.Key)
+		r.Mode, second.Mode = quorum.ModeShared, quorum.ModeShared
+		acquire()
+		acceptance.MustAcquire(t, s, second)
+	}
+	want("the release of a lock with another holder", "update", share, release)
+	other := withSlowClocks(t, mongostore.NewDriver(c))
+	want("such a release after a conflict", "update update find hello update", func() { share(); acceptance.MustExtend(t, other, r) }, release)
+	want("a poll after a write", "find", func() { fresh(); acquire() }, func() {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		check(t, s.Watch(ctx, r, func(quorum.Wake) { cancel() }))
+	})
 	want("a read", "update find hello", fresh, func() {
 		_, err := s.Inspect(t.Context(), r)
 		check(t, err)

@@ -1,0 +1,93 @@
+package kvstore_test
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/test/memkv"
+	"github.com/quorumlock/quorum/stores/kvstore"
+)
+
+// peeking adds peeks that take 1 ms, and that the pool neither counts nor rejects.
+type peeking struct {
+	pooledPipeline
+	peeks atomic.Int64
+}
+
+func (p *peeking) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+	p.peeks.Add(1)
+	time.Sleep(ms)
+	items, _, err := p.Driver.Get(ctx, key)
+	if err != nil {
+		return kvstore.Item{}, err
+	}
+	return items[0], nil
+}
+
+func (p *peeking) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
+	return putOrGet(ctx, p, key, value, expect, keys)
+}
+
+func putOrGet(ctx context.Context, d kvstore.Driver, key string, value []byte, expect string, keys []string) (string, []kvstore.Item, kvstore.Status, error) {
+	if version, err := d.Put(ctx, key, value, expect); version != "" || err != nil {
+		return version, nil, kvstore.Status{}, err
+	}
+	items, status, err := d.Get(ctx, keys...)
+	return "", items, status, err
+}
+
+// standBy waits through d for keys that another client holds for 2 s, and returns how long the takeover lasts.
+func standBy(t *testing.T, server, d kvstore.Driver, keys int) time.Duration {
+	holder, standby := process(t, server, kvstore.Config{}), process(t, d, kvstore.Config{})
+	released := time.Now().Add(2 * time.Second)
+	together(t, keys, func(i int) error {
+		held, err := holder.Acquire(t.Context(), strconv.Itoa(i))
+		if err != nil {
+			return err
+		}
+		time.AfterFunc(time.Until(released), func() { _ = held.Release(t.Context()) })
+		return standby.Do(t.Context(), held.Key(), nothing)
+	})
+	return time.Since(released)
+}
+
+func TestPeeksReplaceMostReadsOfAStandby(t *testing.T) {
+	for _, keys := range []int{20, 100} {
+		synctest.Test(t, func(t *testing.T) {
+			plain := pooledPipeline{newPool(initialized(t), 10*ms, 10*ms, 0)}
+			d := &peeking{pooledPipeline: pooledPipeline{newPool(initialized(t), 10*ms, 10*ms, 0)}}
+			usual, took := standBy(t, plain.Driver, plain, keys), standBy(t, d.Driver, d, keys)
+			without, costly, peeks := plain.requests.Load(), d.requests.Load(), d.peeks.Load()
+			if costly > without/2 || costly+peeks > without*11/10 {
+				t.Errorf("%d keys: %d requests and %d peeks instead of %d requests, want at most half as many requests and no more polls",
+					keys, costly, peeks, without)
+			}
+			if took > usual+125*ms {
+				t.Errorf("%d keys: the takeover lasted %v of virtual time instead of %v", keys, took, usual)
+			}
+		})
+	}
+}
+
+func TestWatchFailsIfOnlyPeeksSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &peeking{pooledPipeline: pooledPipeline{newPool(memkv.New(time.Now), ms, ms, 0)}}
+		s := open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
+		s.StopCleaning()
+		initStore(t, s)
+		deposed := errors.New("the primary has lost its majority")
+		d.admit = func() error { return deposed }
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		if err := s.Watch(ctx, request("k"), func(quorum.Wake) {}); !errors.Is(err, deposed) || d.peeks.Load() != 1 {
+			t.Errorf("Watch = %v after %d peeks, want %q after one", err, d.peeks.Load(), deposed)
+		}
+	})
+}
