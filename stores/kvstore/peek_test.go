@@ -91,3 +91,13 @@ func TestWatchFailsIfOnlyPeeksSucceed(t *testing.T) {
 		}
 	})
 }
+
+func TestPeekAtADelayedCreationRepeatsNoToken(t *testing.T) {
+	s := newScene(t)
+	last := recreateAfterCleanup(t, s)
+	client := s.client(&peeking{pooledPipeline: pooledPipeline{newPool(s.server, 0, 0, 0)}})
+	check(t, client.Peek(t.Context(), "k"))
+	if token := s.use(client, "k"); token <= last {
+		t.Errorf("token %d after %d", token, last)
+	}
+}

@@ -87,10 +87,10 @@ func (d *delaying) Put(_ context.Context, key string, value []byte, expect strin
 	return "", context.DeadlineExceeded
 }
 
-func TestDelayedCreationAfterCleanupRepeatsNoToken(t *testing.T) {
-	s := newScene(t)
+// recreateAfterCleanup lets a delayed write create the lock "k" with an outdated counter, and returns its last token.
+func recreateAfterCleanup(t *testing.T, s *scene) (last int64) {
 	s.use(s.other, "k")
-	last := s.use(s.other, "k")
+	last = s.use(s.other, "k")
 	s.now = origin.Add(3 * time.Minute)
 	slow := &delaying{Driver: s.server}
 	client := s.client(slow)
@@ -103,6 +103,12 @@ func TestDelayedCreationAfterCleanupRepeatsNoToken(t *testing.T) {
 		t.Fatal("the idle lock was not deleted")
 	}
 	slow.deliver()
+	return last
+}
+
+func TestDelayedCreationAfterCleanupRepeatsNoToken(t *testing.T) {
+	s := newScene(t)
+	last := recreateAfterCleanup(t, s)
 	if token := s.use(s.other, "k"); token <= last {
 		t.Errorf("token %d after %d", token, last)
 	}
