@@ -26,6 +26,6 @@ func (s *Store) WaiterRecords(key string) int {
 
 // Peek polls a lock with a peek, regardless of the age of the view.
 func (s *Store) Peek(ctx context.Context, key string) error {
-	_, err := s.peek(ctx, s.driver.(costlyReader), key)
+	_, err := s.peek(ctx, s.driver.(costlyReader), key, 0)
 	return err
 }

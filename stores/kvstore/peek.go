@@ -12,24 +12,23 @@ const peekWindow = 100 * time.Millisecond
 // refresh updates the cache and the watchers of a lock, with a peek if possible.
 func (s *Store) refresh(ctx context.Context, key string) (*entry, error) {
 	p, canPeek := s.driver.(costlyReader)
-	v, began := s.latest.Load(), s.config.Clock.Now()
-	if !canPeek || v == nil || began.Sub(v.sent) >= peekWindow {
+	v := s.latest.Load()
+	if !canPeek || v == nil || s.config.Clock.Now().Sub(v.sent) >= peekWindow {
 		return s.readEntry(ctx, key)
 	}
-	e, err := s.peek(ctx, p, key)
-	if err != nil {
-		return nil, err
-	}
-	// The turn lasts as long as a read. Otherwise a client with many watches would spend the savings on
-	// more polls, and the scheduler would underestimate the time that other turns need.
 	readTime := min(v.received.Sub(v.sent), time.Duration(s.latency.Load())) // either can include a new connection
-	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began))
-	return e, nil
+	return s.peek(ctx, p, key, readTime)
 }
 
 // peek caches a version of a lock that may be outdated or uncommitted. That is safe because it can
 // only become a guess, which a conditional write must confirm.
-func (s *Store) peek(ctx context.Context, p costlyReader, key string) (*entry, error) {
+//
+// It withholds the result until readTime has passed, so that polls keep the timing of reads. A waiter that
+// saw a release before its commit would make the releasing client's next write conflict, and overtake
+// that client repeatedly. A client with many watches would also spend the savings on more polls, and the
+// scheduler would underestimate the time that other turns need.
+func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime time.Duration) (*entry, error) {
+	began := s.config.Clock.Now()
 	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
 	if err != nil {
 		return nil, err
@@ -41,6 +40,7 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string) (*entry, e
 	if e.lock.draft { // it cannot be cached without a view that was read after it
 		return s.readEntry(ctx, key)
 	}
+	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
 	s.remember(e)
 	return e, nil
 }

@@ -19,9 +19,12 @@ import (
 type peeking struct {
 	pooledPipeline
 	peeks atomic.Int64
+	began atomic.Pointer[time.Time] // of the latest peek
 }
 
 func (p *peeking) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+	now := time.Now()
+	p.began.Store(&now)
 	p.peeks.Add(1)
 	time.Sleep(ms)
 	items, _, err := p.Driver.Get(ctx, key)
@@ -100,4 +103,39 @@ func TestPeekAtADelayedCreationRepeatsNoToken(t *testing.T) {
 	if token := s.use(client, "k"); token <= last {
 		t.Errorf("token %d after %d", token, last)
 	}
+}
+
+// A waiter that saw a release before its commit would often overtake the releasing client's next call.
+func TestPeekShowsAReleaseNoSoonerThanARead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const readTime = 10 * ms
+		server := memkv.New(time.Now)
+		d := &peeking{pooledPipeline: pooledPipeline{newPool(server, readTime, readTime, 0)}}
+		holder, waiter := open(t, "s0", server, kvstore.Config{Clock: clock.Go()}), open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
+		waiter.StopCleaning()
+		initStore(t, holder)
+		held, queued := request("k"), request("k")
+		_, err := holder.Acquire(t.Context(), held)
+		check(t, err)
+		queued.Wait, queued.Keep, queued.Claim = quorum.WaitTake, time.Second, time.Second
+		if _, err := waiter.Acquire(t.Context(), queued); quorum.OutcomeOf(err) != quorum.OutcomeContended {
+			t.Fatalf("Acquire = %v, want a rejection", err)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var took time.Duration
+		check(t, waiter.Watch(ctx, queued, func(w quorum.Wake) {
+			switch w.Kind {
+			case quorum.WakeStarted:
+				check(t, holder.Release(ctx, held))
+			case quorum.WakeTurn:
+				took = time.Since(*d.began.Load())
+				cancel()
+			}
+		}))
+		if peeks := d.peeks.Load(); peeks != 2 || took != readTime {
+			t.Errorf("the turn was announced %v of virtual time after peek %d began, want %v after the second", took, peeks, readTime)
+		}
+	})
 }
