@@ -6,6 +6,6 @@ require (
 	github.com/go-co-op/gocron/v2 v2.22.0
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/quorumlock/quorum v0.0.0-20270103161948-9a1234146a81
+	github.com/quorumlock/quorum v0.0.0-20270104013928-ef245b8ec5e7
 	github.com/robfig/cron/v3 v3.0.1
 )

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270103161948-9a1234146a81
+	github.com/quorumlock/quorum v0.0.0-20270104013928-ef245b8ec5e7
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 
