@@ -12,23 +12,24 @@ const peekWindow = 100 * time.Millisecond
 // refresh updates the cache and the watchers of a lock, with a peek if possible.
 func (s *Store) refresh(ctx context.Context, key string) (*entry, error) {
 	p, canPeek := s.driver.(costlyReader)
-	v := s.latest.Load()
-	if !canPeek || v == nil || s.config.Clock.Now().Sub(v.sent) >= peekWindow {
+	v, latency := s.latest.Load(), time.Duration(s.latency.Load())
+	hasRecentView := v != nil && s.config.Clock.Now().Sub(v.sent) < peekWindow
+	if !canPeek || !hasRecentView || latency == 0 { // without an estimate, a peek cannot keep the timing of a read
 		return s.readEntry(ctx, key)
 	}
-	readTime := min(v.received.Sub(v.sent), time.Duration(s.latency.Load())) // either can include a new connection
+	readTime := min(v.received.Sub(v.sent), latency) // either can include a new connection
 	return s.peek(ctx, p, key, readTime)
 }
 
-// peek caches a version of a lock that may be outdated or uncommitted. That is safe because it can
-// only become a guess, which a conditional write must confirm.
+// peek caches a version of a lock that may be outdated or uncommitted. That is safe because it only
+// wakes waiters and becomes a guess, which a conditional write must confirm.
 //
 // It withholds the result until readTime has passed, so that polls keep the timing of reads. A waiter that
 // saw a release before its commit would make the releasing client's next write conflict, and overtake
 // that client repeatedly. A client with many watches would also spend the savings on more polls, and the
 // scheduler would underestimate the time that other turns need.
 func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime time.Duration) (*entry, error) {
-	began := s.config.Clock.Now()
+	began, known := s.config.Clock.Now(), s.cached(key).version
 	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
 	if err != nil {
 		return nil, err
@@ -41,6 +42,9 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 		return s.readEntry(ctx, key)
 	}
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
+	if cached := s.cached(key); cached.version != known && cached.version != "" {
+		return cached, nil // another request has seen a change, which e may precede
+	}
 	s.remember(e)
 	return e, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,14 @@ func putOrGet(ctx context.Context, d kvstore.Driver, key string, value []byte, e
 	return "", items, status, err
 }
 
+// peekingClient returns a store whose requests other than peeks take the given time.
+func peekingClient(t *testing.T, server kvstore.Driver, latency time.Duration) (*kvstore.Store, *peeking) {
+	d := &peeking{pooledPipeline: pooledPipeline{newPool(server, latency, latency, 0)}}
+	s := open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
+	s.StopCleaning()
+	return s, d
+}
+
 // standBy waits through d for keys that another client holds for 2 s, and returns how long the takeover lasts.
 func standBy(t *testing.T, server, d kvstore.Driver, keys int) time.Duration {
 	holder, standby := process(t, server, kvstore.Config{}), process(t, d, kvstore.Config{})
@@ -81,10 +90,10 @@ func TestPeeksReplaceMostReadsOfAStandby(t *testing.T) {
 
 func TestWatchFailsIfOnlyPeeksSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &peeking{pooledPipeline: pooledPipeline{newPool(memkv.New(time.Now), ms, ms, 0)}}
-		s := open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
-		s.StopCleaning()
+		s, d := peekingClient(t, memkv.New(time.Now), ms)
 		initStore(t, s)
+		_, err := s.Acquire(t.Context(), request("other")) // measures the latency
+		check(t, err)
 		deposed := errors.New("the primary has lost its majority")
 		d.admit = func() error { return deposed }
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -110,9 +119,8 @@ func TestPeekShowsAReleaseNoSoonerThanARead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const readTime = 10 * ms
 		server := memkv.New(time.Now)
-		d := &peeking{pooledPipeline: pooledPipeline{newPool(server, readTime, readTime, 0)}}
-		holder, waiter := open(t, "s0", server, kvstore.Config{Clock: clock.Go()}), open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
-		waiter.StopCleaning()
+		holder := open(t, "s0", server, kvstore.Config{Clock: clock.Go()})
+		waiter, d := peekingClient(t, server, readTime)
 		initStore(t, holder)
 		held, queued := request("k"), request("k")
 		_, err := holder.Acquire(t.Context(), held)
@@ -136,6 +144,48 @@ func TestPeekShowsAReleaseNoSoonerThanARead(t *testing.T) {
 		}))
 		if peeks := d.peeks.Load(); peeks != 2 || took != readTime {
 			t.Errorf("the turn was announced %v of virtual time after peek %d began, want %v after the second", took, peeks, readTime)
+		}
+	})
+}
+
+func TestClientWithoutALatencyEstimateDoesNotPeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memkv.New(time.Now)
+		initStore(t, open(t, "s0", server, kvstore.Config{Clock: clock.Go()}))
+		s, d := peekingClient(t, server, 10*ms)
+		_, err := s.Inspect(t.Context(), request("k"))
+		check(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		check(t, s.Watch(ctx, request("k"), func(quorum.Wake) { cancel() }))
+		if peeks := d.peeks.Load(); peeks != 0 {
+			t.Errorf("%d peeks, want none", peeks)
+		}
+	})
+}
+
+func TestPeekDoesNotReplaceTheClientsLaterWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := peekingClient(t, memkv.New(time.Now), 60*ms)
+		initStore(t, s)
+		held := request("k")
+		_, err := s.Acquire(t.Context(), held)
+		check(t, err)
+		d.write = 2 * ms // the renewal ends while the peek's result is withheld
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var watch sync.WaitGroup
+		watch.Go(func() { _ = s.Watch(ctx, held, func(quorum.Wake) { cancel() }) })
+		time.Sleep(2 * ms)
+		_, err = s.Extend(t.Context(), held)
+		check(t, err)
+		watch.Wait()
+
+		before := d.requests.Load()
+		check(t, s.Release(t.Context(), held))
+		if peeks, requests := d.peeks.Load(), d.requests.Load()-before; peeks != 1 || requests != 1 {
+			t.Errorf("the release took %d requests after %d peeks, want one of each", requests, peeks)
 		}
 	})
 }
