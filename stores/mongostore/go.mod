@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104013928-ef245b8ec5e7
+	github.com/quorumlock/quorum v0.0.0-20270104020755-88bddaf5d24b
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20270104013928-ef245b8ec5e7
+	github.com/quorumlock/quorum v0.0.0-20270104020755-88bddaf5d24b
 	golang.org/x/sync v0.22.0
 )
 

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104013928-ef245b8ec5e7
+	github.com/quorumlock/quorum v0.0.0-20270104020755-88bddaf5d24b
 	modernc.org/sqlite v1.62.0
 )
 
