@@ -42,8 +42,11 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 		return s.readEntry(ctx, key)
 	}
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
-	if cached := s.cached(key); cached.version != known && cached.version != "" {
-		return cached, nil // another request has seen a change, which e may precede
+	cached := s.cached(key)
+	changedMeanwhile := cached.version != known && cached.version != ""
+	isOlder := e.version == known || e.lock.at < cached.lock.at // successive versions can have the same time
+	if changedMeanwhile && isOlder {
+		return cached, nil // otherwise the client's next write would conflict
 	}
 	s.remember(e)
 	return e, nil

@@ -165,27 +165,87 @@ func TestClientWithoutALatencyEstimateDoesNotPeek(t *testing.T) {
 }
 
 func TestPeekDoesNotReplaceTheClientsLaterWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, d := peekingClient(t, memkv.New(time.Now), 60*ms)
-		initStore(t, s)
-		held := request("k")
-		_, err := s.Acquire(t.Context(), held)
-		check(t, err)
-		d.write = 2 * ms // the renewal ends while the peek's result is withheld
+	for name, c := range map[string]struct{ renewedElsewhere, clockWentBack bool }{
+		"cached version":     {},
+		"version in between": {renewedElsewhere: true},
+		"equal times":        {clockWentBack: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var lag atomic.Int64
+				server := memkv.New(func() time.Time { return time.Now().Add(-time.Duration(lag.Load())) })
+				s, d := peekingClient(t, server, 60*ms)
+				initStore(t, s)
+				held := request("k")
+				held.TTL = ttl - time.Second
+				_, err := s.Acquire(t.Context(), held)
+				check(t, err)
+				if c.renewedElsewhere {
+					_, err = open(t, "s0", server, kvstore.Config{Clock: clock.Go()}).Extend(t.Context(), held)
+					check(t, err)
+				}
+				if c.clockWentBack {
+					lag.Store(int64(500 * ms))
+					held.TTL = ttl // otherwise the renewal would write nothing
+					_, err = s.Inspect(t.Context(), held)
+					check(t, err)
+				}
+				d.read, d.write = 2*ms, 2*ms // the renewal ends while the peek's result is withheld
 
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		var watch sync.WaitGroup
-		watch.Go(func() { _ = s.Watch(ctx, held, func(quorum.Wake) { cancel() }) })
-		time.Sleep(2 * ms)
-		_, err = s.Extend(t.Context(), held)
-		check(t, err)
-		watch.Wait()
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				var watch sync.WaitGroup
+				watch.Go(func() { _ = s.Watch(ctx, held, func(quorum.Wake) { cancel() }) })
+				time.Sleep(2 * ms)
+				_, err = s.Extend(t.Context(), held)
+				check(t, err)
+				watch.Wait()
 
-		before := d.requests.Load()
-		check(t, s.Release(t.Context(), held))
-		if peeks, requests := d.peeks.Load(), d.requests.Load()-before; peeks != 1 || requests != 1 {
-			t.Errorf("the release took %d requests after %d peeks, want one of each", requests, peeks)
-		}
-	})
+				before := d.requests.Load()
+				check(t, s.Release(t.Context(), held))
+				if peeks, requests := d.peeks.Load(), d.requests.Load()-before; peeks != 1 || requests != 1 {
+					t.Errorf("the release took %d requests after %d peeks, want one of each", requests, peeks)
+				}
+			})
+		})
+	}
+}
+
+// The waiter refreshes its queue entry, and the holder releases while the response is in transit.
+func TestPeekAnnouncesAReleaseThatFollowsTheClientsWrite(t *testing.T) {
+	const latency = 20 * ms
+	for start := 300 * ms; start < 400*ms; start += ms {
+		synctest.Test(t, func(t *testing.T) {
+			server := memkv.New(time.Now)
+			holder := open(t, "s0", server, kvstore.Config{Clock: clock.Go()})
+			waiter, d := peekingClient(t, server, latency)
+			initStore(t, holder)
+			held, queued := request("k"), request("k")
+			_, err := holder.Acquire(t.Context(), held)
+			check(t, err)
+			queued.Wait, queued.Keep, queued.Claim = quorum.WaitTake, 2*time.Second, 10*latency
+			_, _ = waiter.Acquire(t.Context(), queued)
+
+			var all sync.WaitGroup
+			defer all.Wait()
+			var peeksAtRelease atomic.Int64
+			all.Go(func() {
+				time.Sleep(start)
+				all.Go(func() { _, _ = waiter.Acquire(t.Context(), queued) })
+				time.Sleep(latency/2 + ms/2)
+				peeksAtRelease.Store(d.peeks.Load())
+				check(t, holder.Release(t.Context(), held))
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			check(t, waiter.Watch(ctx, queued, func(w quorum.Wake) {
+				if w.Kind == quorum.WakeTurn {
+					cancel()
+				}
+			}))
+			if peeks := d.peeks.Load() - peeksAtRelease.Load(); peeks > 1 || !errors.Is(ctx.Err(), context.Canceled) {
+				t.Errorf("refresh after %v: %d peeks followed the release (%v), want a turn after at most one", start, peeks, ctx.Err())
+			}
+		})
+	}
 }
