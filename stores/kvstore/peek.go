@@ -44,12 +44,17 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
 	cached := s.cached(key)
 	changedMeanwhile := cached.version != known && cached.version != ""
-	isOlder := e.version == known || e.lock.at < cached.lock.at // successive versions can have the same time
-	if changedMeanwhile && isOlder {
-		return cached, nil // otherwise the client's next write would conflict
+	if changedMeanwhile && !e.lock.follows(&cached.lock) {
+		return cached, nil // with an older version, the client's next write would conflict
 	}
 	s.remember(e)
 	return e, nil
+}
+
+// follows reports whether l is evidently a later version than other. Successive versions can have the
+// same time, because an estimate can be ahead of the server's clock.
+func (l *lock) follows(other *lock) bool {
+	return l.at > other.at || (l.at == other.at && l.ends > other.ends)
 }
 
 func (s *Store) readEntry(ctx context.Context, key string) (*entry, error) {

@@ -166,9 +166,10 @@ func TestClientWithoutALatencyEstimateDoesNotPeek(t *testing.T) {
 
 func TestPeekDoesNotReplaceTheClientsLaterWrite(t *testing.T) {
 	for name, c := range map[string]struct{ renewedElsewhere, clockWentBack bool }{
-		"cached version":     {},
-		"version in between": {renewedElsewhere: true},
-		"equal times":        {clockWentBack: true},
+		"cached version":                  {},
+		"cached version, equal times":     {clockWentBack: true},
+		"version in between":              {renewedElsewhere: true},
+		"version in between, equal times": {renewedElsewhere: true, clockWentBack: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -177,28 +178,30 @@ func TestPeekDoesNotReplaceTheClientsLaterWrite(t *testing.T) {
 				s, d := peekingClient(t, server, 60*ms)
 				initStore(t, s)
 				held := request("k")
-				held.TTL = ttl - time.Second
+				held.TTL = ttl - 2*time.Second
 				_, err := s.Acquire(t.Context(), held)
 				check(t, err)
-				if c.renewedElsewhere {
-					_, err = open(t, "s0", server, kvstore.Config{Clock: clock.Go()}).Extend(t.Context(), held)
+				renew := func(client *kvstore.Store) {
+					held.TTL += time.Second // otherwise it would write nothing at an equal time
+					_, err := client.Extend(t.Context(), held)
 					check(t, err)
 				}
 				if c.clockWentBack {
 					lag.Store(int64(500 * ms))
-					held.TTL = ttl // otherwise the renewal would write nothing
 					_, err = s.Inspect(t.Context(), held)
 					check(t, err)
+				}
+				if c.renewedElsewhere {
+					renew(open(t, "s0", server, kvstore.Config{Clock: clock.Go()}))
 				}
 				d.read, d.write = 2*ms, 2*ms // the renewal ends while the peek's result is withheld
 
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				var watch sync.WaitGroup
-				watch.Go(func() { _ = s.Watch(ctx, held, func(quorum.Wake) { cancel() }) })
+				watch.Go(func() { _ = s.Watch(ctx, request("k"), func(quorum.Wake) { cancel() }) })
 				time.Sleep(2 * ms)
-				_, err = s.Extend(t.Context(), held)
-				check(t, err)
+				renew(s)
 				watch.Wait()
 
 				before := d.requests.Load()
