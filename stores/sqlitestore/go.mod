@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104043944-5e602a525d4a
+	github.com/quorumlock/quorum v0.0.0-20270104051858-5b76ca020996
 	modernc.org/sqlite v1.62.0
 )
 
