@@ -2,6 +2,7 @@ package kvstore
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -44,17 +45,19 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
 	cached := s.cached(key)
 	changedMeanwhile := cached.version != known && cached.version != ""
-	if changedMeanwhile && !e.lock.follows(&cached.lock) {
+	if changedMeanwhile && (e.version == known || s.supersedes(cached, e)) {
 		return cached, nil // with an older version, the client's next write would conflict
 	}
 	s.remember(e)
 	return e, nil
 }
 
-// follows reports whether l is evidently a later version than other. Successive versions can have the
-// same time, because an estimate can be ahead of the server's clock.
-func (l *lock) follows(other *lock) bool {
-	return l.at > other.at || (l.at == other.at && l.ends > other.ends)
+// supersedes reports whether e is evidently no older than other. Successive versions can have the same
+// time, so their order can be unknown. It then returns false, because a conflict costs less than a missed turn.
+func (s *Store) supersedes(e, other *entry) bool {
+	lead := e.lock.at.Sub(other.lock.at)
+	isLater := lead > 0 && lead <= s.maxLead() // a larger lead can mean that the clock went back
+	return isLater || e.lock.ends > other.lock.ends || slices.Contains(e.follows[:], other.version)
 }
 
 func (s *Store) readEntry(ctx context.Context, key string) (*entry, error) {

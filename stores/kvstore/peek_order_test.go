@@ -1,0 +1,132 @@
+package kvstore_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/test/memkv"
+	"github.com/quorumlock/quorum/stores/kvstore"
+)
+
+// peekRace is the driver of a client whose lock changes during a peek. Two readers hold the lock.
+type peekRace struct {
+	*peeking
+	t             *testing.T
+	client, other *kvstore.Store
+	first, second quorum.Request
+	lag           time.Duration // of the server's clock
+
+	duringPeek []raceStep
+	afterWrite []raceStep   // run once, between the client's next write and the read that follows it
+	peeked     kvstore.Item // the result of the peek
+}
+
+type raceStep func(*peekRace)
+
+func newPeekRace(t *testing.T) *peekRace {
+	r := &peekRace{t: t, first: request("k"), second: request("k")}
+	server := memkv.New(func() time.Time { return time.Now().Add(-r.lag) })
+	r.peeking = &peeking{pooledPipeline: pooledPipeline{newPool(server, ms, ms, 0)}}
+	r.client, r.other = open(t, "s0", r, kvstore.Config{Clock: clock.Go()}), open(t, "s0", server, kvstore.Config{Clock: clock.Go()})
+	r.client.StopCleaning()
+	r.other.StopCleaning()
+	initStore(t, r.client)
+	time.Sleep(2 * time.Second) // the record would change if the clock went back beyond its creation
+	for _, reader := range []*quorum.Request{&r.first, &r.second} {
+		reader.Mode, reader.TTL = quorum.ModeShared, ttl/4
+		_, err := r.client.Acquire(t.Context(), *reader)
+		check(t, err)
+	}
+	return r
+}
+
+func (r *peekRace) run(steps []raceStep) {
+	for _, step := range steps {
+		time.Sleep(20 * ms) // longer than the lead of an estimate
+		step(r)
+	}
+}
+
+func (r *peekRace) PeekItem(context.Context, string) (kvstore.Item, error) {
+	r.run(r.duringPeek)
+	return r.peeked, nil
+}
+
+func (r *peekRace) PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
+	version, err := r.Put(ctx, key, value, expect)
+	check(r.t, err)
+	steps := r.afterWrite
+	r.afterWrite = nil
+	r.run(steps)
+	items, status, err := r.Get(ctx, keys...)
+	return version, items, status, err
+}
+
+func (r *peekRace) renewThrough(s *kvstore.Store) {
+	r.first.TTL += ttl / 5 // otherwise it would write nothing after the clock went back
+	_, err := s.Extend(r.t.Context(), r.first)
+	check(r.t, err)
+}
+
+func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
+	peek := func(r *peekRace) {
+		items, _, err := r.Driver.Get(r.t.Context(), kvstore.LockKey("k"))
+		check(r.t, err)
+		r.peeked = items[0]
+	}
+	renew := func(r *peekRace) { r.renewThrough(r.client) }
+	otherRenews := func(r *peekRace) { r.renewThrough(r.other) }
+	otherReleases := func(r *peekRace) { check(r.t, r.other.Release(r.t.Context(), r.second)) }
+	renewAround := func(steps ...raceStep) raceStep {
+		return func(r *peekRace) {
+			r.afterWrite = steps
+			renew(r)
+		}
+	}
+	read := func(r *peekRace) {
+		_, err := r.client.Inspect(r.t.Context(), r.first)
+		check(r.t, err)
+	}
+	setClockBack := func(d time.Duration) raceStep {
+		return func(r *peekRace) {
+			r.lag += d
+			for _, s := range []*kvstore.Store{r.client, r.other} {
+				_, err := s.Inspect(r.t.Context(), request("unused")) // corrects the estimate
+				check(r.t, err)
+			}
+		}
+	}
+	// After a small step back, versions keep the same time, as they do after an estimate that was ahead.
+	stopTime, reverseTime := setClockBack(500*ms), setClockBack(1500*ms)
+	for name, steps := range map[string][]raceStep{
+		"own write":                            {peek, renew},
+		"two own writes, equal times":          {stopTime, peek, renew, renew},
+		"two own writes, earlier time":         {reverseTime, peek, renew, renew},
+		"own write after another, equal times": {stopTime, otherRenews, peek, renew},
+		"read after own write, equal times":    {stopTime, renewAround(peek, otherRenews)},
+		"read of a renewal":                    {otherRenews, peek, otherRenews, read},
+		"read of a release, equal times":       {stopTime, otherRenews, peek, otherReleases, read},
+		"peek at a renewal":                    {renew, otherRenews, peek},
+		"peek at a renewal, equal times":       {stopTime, renew, otherRenews, peek},
+		"peek at a renewal, earlier time":      {renew, reverseTime, otherRenews, peek},
+		"peek at a release, equal times":       {stopTime, renew, otherReleases, peek},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newPeekRace(t)
+				r.duringPeek = steps
+				check(t, r.client.Peek(t.Context(), "k"))
+
+				before := r.requests.Load()
+				check(t, r.client.Release(t.Context(), r.first))
+				if n := r.requests.Load() - before; n != 1 {
+					t.Errorf("the next release took %d requests, want 1", n)
+				}
+			})
+		})
+	}
+}
