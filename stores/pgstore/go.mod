@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20270104051858-5b76ca020996
+	github.com/quorumlock/quorum v0.0.0-20270104084901-f7d584ee54c6
 	golang.org/x/sync v0.22.0
 )
 
