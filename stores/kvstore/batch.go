@@ -235,13 +235,12 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		}
 		return nil, false, err
 	}
-	e := &entry{lock: *l, version: version}
+	e := &entry{*l, version}
 	if item.Version != version || version == "" {
 		if e, err = b.parseLock(l.key, item); err != nil {
 			return nil, false, err
 		}
 	}
-	e.follows = [2]string{snap.entry.version, version}
 	switch {
 	case v != nil:
 		next = b.snapshot(e, v)

@@ -2,7 +2,6 @@ package kvstore
 
 import (
 	"context"
-	"slices"
 	"time"
 )
 
@@ -31,11 +30,7 @@ func (s *Store) refresh(ctx context.Context, key string) (*entry, error) {
 // scheduler would underestimate the time that other turns need.
 func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime time.Duration) (*entry, error) {
 	began, known := s.config.Clock.Now(), s.cached(key).version
-	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
-	if err != nil {
-		return nil, err
-	}
-	e, err := s.parseLock(key, item)
+	e, err := s.peekEntry(ctx, p, key)
 	if err != nil {
 		return nil, err
 	}
@@ -43,21 +38,23 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 		return s.readEntry(ctx, key)
 	}
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
-	cached := s.cached(key)
-	changedMeanwhile := cached.version != known && cached.version != ""
-	if changedMeanwhile && (e.version == known || s.supersedes(cached, e)) {
-		return cached, nil // with an older version, the client's next write would conflict
+	if cached := s.cached(key).version; cached != known && cached != e.version {
+		// Another request saw a different version meanwhile. Either can be the later one, and the earlier
+		// one would cost a conflict or delay a turn. A new peek follows both.
+		if later, err := s.peekEntry(ctx, p, key); err == nil {
+			e = later
+		}
 	}
 	s.remember(e)
 	return e, nil
 }
 
-// supersedes reports whether e is evidently no older than other. Successive versions can have the same
-// time, so their order can be unknown. It then returns false, because a conflict costs less than a missed turn.
-func (s *Store) supersedes(e, other *entry) bool {
-	lead := e.lock.at.Sub(other.lock.at)
-	isLater := lead > 0 && lead <= s.maxLead() // a larger lead can mean that the clock went back
-	return isLater || e.lock.ends > other.lock.ends || slices.Contains(e.follows[:], other.version)
+func (s *Store) peekEntry(ctx context.Context, p costlyReader, key string) (*entry, error) {
+	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
+	if err != nil {
+		return nil, err
+	}
+	return s.parseLock(key, item)
 }
 
 func (s *Store) readEntry(ctx context.Context, key string) (*entry, error) {

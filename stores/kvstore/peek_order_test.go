@@ -20,9 +20,11 @@ type peekRace struct {
 	first, second quorum.Request
 	lag           time.Duration // of the server's clock
 
-	duringPeek []raceStep
-	afterWrite []raceStep   // run once, between the client's next write and the read that follows it
-	peeked     kvstore.Item // the result of the peek
+	duringPeek []raceStep    // run once, during the client's next peek
+	afterWrite []raceStep    // run once, between the client's next write and the read that follows it
+	peeked     kvstore.Item  // the result of that peek
+	delivery   chan struct{} // if set, the response to the client's next write waits for it
+	peekErr    error         // the result of every later peek, if set
 }
 
 type raceStep func(*peekRace)
@@ -51,9 +53,17 @@ func (r *peekRace) run(steps []raceStep) {
 	}
 }
 
-func (r *peekRace) PeekItem(context.Context, string) (kvstore.Item, error) {
-	r.run(r.duringPeek)
-	return r.peeked, nil
+func (r *peekRace) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+	steps := r.duringPeek
+	r.duringPeek = nil
+	switch {
+	case steps != nil:
+		r.run(steps)
+		return r.peeked, nil
+	case r.peekErr != nil:
+		return kvstore.Item{}, r.peekErr
+	}
+	return r.peeking.PeekItem(ctx, key)
 }
 
 func (r *peekRace) PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
@@ -63,6 +73,10 @@ func (r *peekRace) PutGet(ctx context.Context, key string, value []byte, expect 
 	r.afterWrite = nil
 	r.run(steps)
 	items, status, err := r.Get(ctx, keys...)
+	if delivery := r.delivery; delivery != nil {
+		r.delivery = nil
+		<-delivery
+	}
 	return version, items, status, err
 }
 
@@ -72,12 +86,24 @@ func (r *peekRace) renewThrough(s *kvstore.Store) {
 	check(r.t, err)
 }
 
-func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
-	peek := func(r *peekRace) {
-		items, _, err := r.Driver.Get(r.t.Context(), kvstore.LockKey("k"))
-		check(r.t, err)
-		r.peeked = items[0]
+func (r *peekRace) peek() {
+	items, _, err := r.Driver.Get(r.t.Context(), kvstore.LockKey("k"))
+	check(r.t, err)
+	r.peeked = items[0]
+}
+
+// checkCache fails unless the client has cached the current version, which lets it release in one request.
+func (r *peekRace) checkCache() {
+	r.t.Helper()
+	before := r.requests.Load()
+	check(r.t, r.client.Release(r.t.Context(), r.first))
+	if n := r.requests.Load() - before; n != 1 {
+		r.t.Errorf("the next release took %d requests, want 1", n)
 	}
+}
+
+func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
+	peek := (*peekRace).peek
 	renew := func(r *peekRace) { r.renewThrough(r.client) }
 	otherRenews := func(r *peekRace) { r.renewThrough(r.other) }
 	otherReleases := func(r *peekRace) { check(r.t, r.other.Release(r.t.Context(), r.second)) }
@@ -109,6 +135,7 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 		"own write after another, equal times": {stopTime, otherRenews, peek, renew},
 		"read after own write, equal times":    {stopTime, renewAround(peek, otherRenews)},
 		"read of a renewal":                    {otherRenews, peek, otherRenews, read},
+		"read of a renewal, equal times":       {stopTime, otherRenews, peek, otherRenews, read},
 		"read of a release, equal times":       {stopTime, otherRenews, peek, otherReleases, read},
 		"peek at a renewal":                    {renew, otherRenews, peek},
 		"peek at a renewal, equal times":       {stopTime, renew, otherRenews, peek},
@@ -120,13 +147,57 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 				r := newPeekRace(t)
 				r.duringPeek = steps
 				check(t, r.client.Peek(t.Context(), "k"))
-
-				before := r.requests.Load()
-				check(t, r.client.Release(t.Context(), r.first))
-				if n := r.requests.Load() - before; n != 1 {
-					t.Errorf("the next release took %d requests, want 1", n)
-				}
+				r.checkCache()
 			})
+		})
+	}
+}
+
+func TestPeekReplacesTheLateResponseToAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPeekRace(t)
+		delivery := make(chan struct{})
+		r.delivery = delivery
+		go r.renewThrough(r.client)
+		time.Sleep(20 * ms)
+		check(t, r.other.Release(t.Context(), r.second))
+		check(t, r.client.Peek(t.Context(), "k"))
+
+		r.duringPeek = []raceStep{(*peekRace).peek, func(*peekRace) {
+			close(delivery)
+			synctest.Wait()
+		}}
+		check(t, r.client.Peek(t.Context(), "k"))
+		r.checkCache()
+	})
+}
+
+func TestPollSurvivesTheFailureOfARepeatedPeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPeekRace(t)
+		r.peekErr = context.DeadlineExceeded
+		r.duringPeek = []raceStep{func(r *peekRace) {
+			r.renewThrough(r.client)
+			r.renewThrough(r.other)
+			r.peek()
+		}}
+		check(t, r.client.Peek(t.Context(), "k"))
+		r.checkCache()
+	})
+}
+
+func TestPeekIsNotRepeatedIfTheOrderIsKnown(t *testing.T) {
+	for name, writer := range map[string]func(*peekRace) *kvstore.Store{
+		"unchanged cache": func(r *peekRace) *kvstore.Store { return r.other },
+		"equal versions":  func(r *peekRace) *kvstore.Store { return r.client },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newPeekRace(t)
+			r.duringPeek = []raceStep{func(r *peekRace) { r.renewThrough(writer(r)) }, (*peekRace).peek}
+			check(t, r.client.Peek(t.Context(), "k"))
+			if n := r.peeks.Load(); n != 0 {
+				t.Errorf("%s: %d further peeks, want none", name, n)
+			}
 		})
 	}
 }

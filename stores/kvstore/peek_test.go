@@ -206,8 +206,8 @@ func TestPeekDoesNotReplaceTheClientsLaterWrite(t *testing.T) {
 
 				before := d.requests.Load()
 				check(t, s.Release(t.Context(), held))
-				if peeks, requests := d.peeks.Load(), d.requests.Load()-before; peeks != 1 || requests != 1 {
-					t.Errorf("the release took %d requests after %d peeks, want one of each", requests, peeks)
+				if peeks, requests := d.peeks.Load(), d.requests.Load()-before; peeks != 2 || requests != 1 {
+					t.Errorf("the release took %d requests after %d peeks, want one after a repeated peek", requests, peeks)
 				}
 			})
 		})
@@ -246,8 +246,12 @@ func TestPeekAnnouncesAReleaseThatFollowsTheClientsWrite(t *testing.T) {
 					cancel()
 				}
 			}))
-			if peeks := d.peeks.Load() - peeksAtRelease.Load(); peeks > 1 || !errors.Is(ctx.Err(), context.Canceled) {
-				t.Errorf("refresh after %v: %d peeks followed the release (%v), want a turn after at most one", start, peeks, ctx.Err())
+			polls := d.peeks.Load() - peeksAtRelease.Load()
+			if wasRepeated := time.Since(*d.began.Load()) == ms; wasRepeated { // a poll's first peek lasts for the latency
+				polls--
+			}
+			if polls > 1 || !errors.Is(ctx.Err(), context.Canceled) {
+				t.Errorf("refresh after %v: %d polls followed the release (%v), want a turn after at most one", start, polls, ctx.Err())
 			}
 		})
 	}
