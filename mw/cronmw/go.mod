@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104084901-f7d584ee54c6
+	github.com/quorumlock/quorum v0.0.0-20270104095437-2ba0a42824b8
 	github.com/robfig/cron/v3 v3.0.1
 )

@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/quorumlock/quorum v0.0.0-20270104084901-f7d584ee54c6
+	github.com/quorumlock/quorum v0.0.0-20270104095437-2ba0a42824b8
 )
 
 require (
