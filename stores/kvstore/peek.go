@@ -30,7 +30,11 @@ func (s *Store) refresh(ctx context.Context, key string) (*entry, error) {
 // scheduler would underestimate the time that other turns need.
 func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime time.Duration) (*entry, error) {
 	began, known := s.config.Clock.Now(), s.cached(key).version
-	e, err := s.peekEntry(ctx, p, key)
+	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
+	if err != nil {
+		return nil, err
+	}
+	e, err := s.parseLock(key, item)
 	if err != nil {
 		return nil, err
 	}
@@ -38,23 +42,17 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 		return s.readEntry(ctx, key)
 	}
 	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
-	if cached := s.cached(key).version; cached != known && cached != e.version {
-		// Another request saw a different version meanwhile. Either can be the later one, and the earlier
-		// one would cost a conflict or delay a turn. A new peek follows both.
-		if later, err := s.peekEntry(ctx, p, key); err == nil {
-			e = later
+	if cached := s.cached(key); cached.version != known && cached.version != e.version {
+		// Another request saw a different version meanwhile. Either can be the later one, and the earlier one
+		// would cost a conflict or delay a turn. A second peek only chooses between them, as it is not withheld.
+		current, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
+		cached = s.cached(key)
+		if err != nil || current.Version == cached.version {
+			return cached, nil
 		}
 	}
 	s.remember(e)
 	return e, nil
-}
-
-func (s *Store) peekEntry(ctx context.Context, p costlyReader, key string) (*entry, error) {
-	item, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
-	if err != nil {
-		return nil, err
-	}
-	return s.parseLock(key, item)
 }
 
 func (s *Store) readEntry(ctx context.Context, key string) (*entry, error) {

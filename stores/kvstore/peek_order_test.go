@@ -2,6 +2,7 @@ package kvstore_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,6 +114,7 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 			renew(r)
 		}
 	}
+	repeat := func(steps ...raceStep) raceStep { return func(r *peekRace) { r.duringPeek = steps } }
 	read := func(r *peekRace) {
 		_, err := r.client.Inspect(r.t.Context(), r.first)
 		check(r.t, err)
@@ -130,6 +132,7 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 	stopTime, reverseTime := setClockBack(500*ms), setClockBack(1500*ms)
 	for name, steps := range map[string][]raceStep{
 		"own write":                            {peek, renew},
+		"own write during each peek":           {peek, renew, repeat(renew, peek)},
 		"two own writes, equal times":          {stopTime, peek, renew, renew},
 		"two own writes, earlier time":         {reverseTime, peek, renew, renew},
 		"own write after another, equal times": {stopTime, otherRenews, peek, renew},
@@ -172,18 +175,49 @@ func TestPeekReplacesTheLateResponseToAWrite(t *testing.T) {
 	})
 }
 
-func TestPollSurvivesTheFailureOfARepeatedPeek(t *testing.T) {
+func TestCacheKeepsTheClientsWriteIfARepeatedPeekFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newPeekRace(t)
 		r.peekErr = context.DeadlineExceeded
-		r.duringPeek = []raceStep{func(r *peekRace) {
-			r.renewThrough(r.client)
-			r.renewThrough(r.other)
-			r.peek()
-		}}
+		r.duringPeek = []raceStep{(*peekRace).peek, func(r *peekRace) { r.renewThrough(r.client) }}
 		check(t, r.client.Peek(t.Context(), "k"))
 		r.checkCache()
 	})
+}
+
+// The result of a repeated peek is not withheld, so a release that only it shows may be uncommitted.
+func TestPollAnnouncesOnlyWhatItsFirstPeekShows(t *testing.T) {
+	peek := (*peekRace).peek
+	renew := func(r *peekRace) { r.renewThrough(r.client) }
+	otherRenews := func(r *peekRace) { r.renewThrough(r.other) }
+	otherReleases := func(r *peekRace) { check(r.t, r.other.Release(r.t.Context(), r.second)) }
+	for name, c := range map[string]struct {
+		steps     []raceStep
+		announces bool
+	}{
+		"release after the peek":  {[]raceStep{peek, renew, otherReleases}, false},
+		"release before the peek": {[]raceStep{renew, otherReleases, peek, otherRenews}, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newPeekRace(t)
+			var announced atomic.Bool
+			go func() {
+				_ = r.client.Watch(t.Context(), r.first, func(w quorum.Wake) {
+					if w.Kind == quorum.WakeChanged {
+						announced.Store(true)
+					}
+				})
+			}()
+			time.Sleep(20 * ms) // a holder's next poll follows after a second
+			synctest.Wait()
+
+			r.duringPeek = c.steps
+			check(t, r.client.Peek(t.Context(), "k"))
+			if got := announced.Load(); got != c.announces {
+				t.Errorf("%s: announced = %t, want %t", name, got, c.announces)
+			}
+		})
+	}
 }
 
 func TestPeekIsNotRepeatedIfTheOrderIsKnown(t *testing.T) {

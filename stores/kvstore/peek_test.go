@@ -20,12 +20,16 @@ import (
 type peeking struct {
 	pooledPipeline
 	peeks atomic.Int64
+	polls atomic.Int64              // the peeks that repeat no other. A repetition begins within the time of a read.
 	began atomic.Pointer[time.Time] // of the latest peek
 }
 
 func (p *peeking) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
 	now := time.Now()
-	p.began.Store(&now)
+	previous := p.began.Swap(&now)
+	if previous == nil || now.Sub(*previous) > p.read {
+		p.polls.Add(1)
+	}
 	p.peeks.Add(1)
 	time.Sleep(ms)
 	items, _, err := p.Driver.Get(ctx, key)
@@ -231,12 +235,12 @@ func TestPeekAnnouncesAReleaseThatFollowsTheClientsWrite(t *testing.T) {
 
 			var all sync.WaitGroup
 			defer all.Wait()
-			var peeksAtRelease atomic.Int64
+			var pollsAtRelease atomic.Int64
 			all.Go(func() {
 				time.Sleep(start)
 				all.Go(func() { _, _ = waiter.Acquire(t.Context(), queued) })
 				time.Sleep(latency/2 + ms/2)
-				peeksAtRelease.Store(d.peeks.Load())
+				pollsAtRelease.Store(d.polls.Load())
 				check(t, holder.Release(t.Context(), held))
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -246,11 +250,7 @@ func TestPeekAnnouncesAReleaseThatFollowsTheClientsWrite(t *testing.T) {
 					cancel()
 				}
 			}))
-			polls := d.peeks.Load() - peeksAtRelease.Load()
-			if wasRepeated := time.Since(*d.began.Load()) == ms; wasRepeated { // a poll's first peek lasts for the latency
-				polls--
-			}
-			if polls > 1 || !errors.Is(ctx.Err(), context.Canceled) {
+			if polls := d.polls.Load() - pollsAtRelease.Load(); polls > 1 || !errors.Is(ctx.Err(), context.Canceled) {
 				t.Errorf("refresh after %v: %d polls followed the release (%v), want a turn after at most one", start, polls, ctx.Err())
 			}
 		})
