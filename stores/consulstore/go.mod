@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270104095437-2ba0a42824b8
+	github.com/quorumlock/quorum v0.0.0-20270104100824-befc6682b0f5
 )
 
 require (
