@@ -17,7 +17,9 @@ func (s *Store) refresh(ctx context.Context, key string) (*entry, error) {
 	if !canPeek || !hasRecentView || latency == 0 { // without an estimate, a peek cannot keep the timing of a read
 		return s.readEntry(ctx, key)
 	}
-	readTime := min(v.received.Sub(v.sent), latency) // either can include a new connection
+	// The last read can include a new connection. A lower cap would also cut ordinary jitter, so that peeks
+	// would be faster than reads on average.
+	readTime := min(v.received.Sub(v.sent), 2*latency)
 	return s.peek(ctx, p, key, readTime)
 }
 

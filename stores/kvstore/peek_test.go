@@ -152,6 +152,29 @@ func TestPeekShowsAReleaseNoSoonerThanARead(t *testing.T) {
 	})
 }
 
+// If peeks were faster than reads on average, a busy lock would change too often for new waiters to join its queue.
+func TestPeekLastsAsLongAsTheLastReadUnlessThatWasAnOutlier(t *testing.T) {
+	const latency = 10 * ms
+	for lastRead, want := range map[time.Duration]time.Duration{5 * ms: 5 * ms, 15 * ms: 15 * ms, 60 * ms: 2 * latency} {
+		synctest.Test(t, func(t *testing.T) {
+			s, d := peekingClient(t, memkv.New(time.Now), latency)
+			initStore(t, s)
+			_, err := s.Acquire(t.Context(), request("other")) // measures the latency
+			check(t, err)
+			d.read = lastRead
+			_, err = s.Inspect(t.Context(), request("k"))
+			check(t, err)
+
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			check(t, s.Watch(ctx, request("k"), func(quorum.Wake) { cancel() }))
+			if took := time.Since(*d.began.Load()); took != want {
+				t.Errorf("after a read of %v, the peek lasted %v of virtual time, want %v", lastRead, took, want)
+			}
+		})
+	}
+}
+
 func TestClientWithoutALatencyEstimateDoesNotPeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memkv.New(time.Now)
