@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104100824-befc6682b0f5
+	github.com/quorumlock/quorum v0.0.0-20270104101313-26d35e2d84d3
 	modernc.org/sqlite v1.62.0
 )
 
