@@ -43,18 +43,30 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, readTime t
 	if e.lock.draft { // it cannot be cached without a view that was read after it
 		return s.readEntry(ctx, key)
 	}
-	_ = sleep(ctx, readTime-s.config.Clock.Now().Sub(began)) // the result is still usable after a timeout
-	if cached := s.cached(key); cached.version != known && cached.version != e.version {
-		// Another request saw a different version meanwhile. Either can be the later one, and the earlier one
-		// would cost a conflict or delay a turn. A second peek only chooses between them, as it is not withheld.
-		current, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
-		cached = s.cached(key)
-		if err != nil || current.Version == cached.version {
-			return cached, nil
-		}
+	// An idle process on Linux rounds a sleep up to milliseconds, which would make peeks slower than fast reads.
+	rest := (readTime - s.config.Clock.Now().Sub(began)).Round(time.Millisecond)
+	_ = sleep(ctx, rest) // the result is still usable after a timeout
+	if cached := s.cached(key).version; cached != known && cached != e.version {
+		s.reconcile(ctx, p, e)
+		return s.cached(key), nil
 	}
 	s.remember(e)
 	return e, nil
+}
+
+// reconcile caches the current version after another request saw a different one than a peek did. Either can be
+// the later one, and the earlier one would cost a conflict or delay a turn. A failure leaves the cache unchanged.
+func (s *Store) reconcile(ctx context.Context, p costlyReader, peeked *entry) {
+	key := peeked.lock.key
+	current, err := p.PeekItem(ctx, keyOf(lockPrefix, key))
+	if err != nil || current.Version == s.cached(key).version {
+		return
+	}
+	if current.Version == peeked.version {
+		s.remember(peeked)
+		return
+	}
+	_, _ = s.read(ctx, key) // the third version may be uncommitted
 }
 
 func (s *Store) readEntry(ctx context.Context, key string) (*entry, error) {

@@ -133,6 +133,7 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 	for name, steps := range map[string][]raceStep{
 		"own write":                            {peek, renew},
 		"own write during each peek":           {peek, renew, repeat(renew, peek)},
+		"own write, then another":              {peek, renew, otherRenews},
 		"two own writes, equal times":          {stopTime, peek, renew, renew},
 		"two own writes, earlier time":         {reverseTime, peek, renew, renew},
 		"own write after another, equal times": {stopTime, otherRenews, peek, renew},
@@ -186,38 +187,31 @@ func TestCacheKeepsTheClientsWriteIfARepeatedPeekFails(t *testing.T) {
 }
 
 // The result of a repeated peek is not withheld, so a release that only it shows may be uncommitted.
-func TestPollAnnouncesOnlyWhatItsFirstPeekShows(t *testing.T) {
-	peek := (*peekRace).peek
-	renew := func(r *peekRace) { r.renewThrough(r.client) }
-	otherRenews := func(r *peekRace) { r.renewThrough(r.other) }
-	otherReleases := func(r *peekRace) { check(r.t, r.other.Release(r.t.Context(), r.second)) }
-	for name, c := range map[string]struct {
-		steps     []raceStep
-		announces bool
-	}{
-		"release after the peek":  {[]raceStep{peek, renew, otherReleases}, false},
-		"release before the peek": {[]raceStep{renew, otherReleases, peek, otherRenews}, true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			r := newPeekRace(t)
-			var announced atomic.Bool
-			go func() {
-				_ = r.client.Watch(t.Context(), r.first, func(w quorum.Wake) {
-					if w.Kind == quorum.WakeChanged {
-						announced.Store(true)
-					}
-				})
-			}()
-			time.Sleep(20 * ms) // a holder's next poll follows after a second
-			synctest.Wait()
+func TestPollReadsBeforeItAnnouncesAReleaseThatOnlyARepeatedPeekShows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPeekRace(t)
+		var announced atomic.Int64 // the count of requests at that time
+		go func() {
+			_ = r.client.Watch(t.Context(), r.first, func(w quorum.Wake) {
+				if w.Kind == quorum.WakeChanged {
+					announced.Store(r.requests.Load())
+				}
+			})
+		}()
+		time.Sleep(20 * ms) // a holder's next poll follows after a second
+		synctest.Wait()
 
-			r.duringPeek = c.steps
-			check(t, r.client.Peek(t.Context(), "k"))
-			if got := announced.Load(); got != c.announces {
-				t.Errorf("%s: announced = %t, want %t", name, got, c.announces)
-			}
-		})
-	}
+		var released int64
+		r.duringPeek = []raceStep{(*peekRace).peek, func(r *peekRace) {
+			r.renewThrough(r.client)
+			check(t, r.other.Release(t.Context(), r.second))
+			released = r.requests.Load()
+		}}
+		check(t, r.client.Peek(t.Context(), "k"))
+		if got := announced.Load(); got != released+1 {
+			t.Errorf("the release was announced after request %d, want %d", got, released+1)
+		}
+	})
 }
 
 func TestPeekIsNotRepeatedIfTheOrderIsKnown(t *testing.T) {

@@ -155,7 +155,13 @@ func TestPeekShowsAReleaseNoSoonerThanARead(t *testing.T) {
 // If peeks were faster than reads on average, a busy lock would change too often for new waiters to join its queue.
 func TestPeekLastsAsLongAsTheLastReadUnlessThatWasAnOutlier(t *testing.T) {
 	const latency = 10 * ms
-	for lastRead, want := range map[time.Duration]time.Duration{5 * ms: 5 * ms, 15 * ms: 15 * ms, 60 * ms: 2 * latency} {
+	for lastRead, want := range map[time.Duration]time.Duration{
+		5 * ms:        5 * ms,
+		5*ms + ms/4:   5 * ms, // a real timer would extend it to 6 ms
+		5*ms + 3*ms/4: 6 * ms,
+		15 * ms:       15 * ms,
+		60 * ms:       2 * latency,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, d := peekingClient(t, memkv.New(time.Now), latency)
 			initStore(t, s)
