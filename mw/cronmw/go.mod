@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104101313-26d35e2d84d3
+	github.com/quorumlock/quorum v0.0.0-20270104103305-fe2d9e124c73
 	github.com/robfig/cron/v3 v3.0.1
 )

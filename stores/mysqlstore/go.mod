@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270104101313-26d35e2d84d3
+require github.com/quorumlock/quorum v0.0.0-20270104103305-fe2d9e124c73
 
 require github.com/go-sql-driver/mysql v1.11.0
 
