@@ -22,10 +22,10 @@ type peekRace struct {
 	lag           time.Duration // of the server's clock
 
 	duringPeek []raceStep    // run once, during the client's next peek
-	afterWrite []raceStep    // run once, between the client's next write and the read that follows it
 	peeked     kvstore.Item  // the result of that peek
-	delivery   chan struct{} // if set, the response to the client's next write waits for it
 	peekErr    error         // the result of every later peek, if set
+	afterWrite []raceStep    // run once, between the client's next write and the read that follows it
+	delivery   chan struct{} // if set, the response to that write waits for it
 }
 
 type raceStep func(*peekRace)
@@ -87,6 +87,10 @@ func (r *peekRace) renewThrough(s *kvstore.Store) {
 	check(r.t, err)
 }
 
+func (r *peekRace) renew()         { r.renewThrough(r.client) }
+func (r *peekRace) otherRenews()   { r.renewThrough(r.other) }
+func (r *peekRace) otherReleases() { check(r.t, r.other.Release(r.t.Context(), r.second)) }
+
 func (r *peekRace) peek() {
 	items, _, err := r.Driver.Get(r.t.Context(), kvstore.LockKey("k"))
 	check(r.t, err)
@@ -104,10 +108,8 @@ func (r *peekRace) checkCache() {
 }
 
 func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
-	peek := (*peekRace).peek
-	renew := func(r *peekRace) { r.renewThrough(r.client) }
-	otherRenews := func(r *peekRace) { r.renewThrough(r.other) }
-	otherReleases := func(r *peekRace) { check(r.t, r.other.Release(r.t.Context(), r.second)) }
+	peek, renew := (*peekRace).peek, (*peekRace).renew
+	otherRenews, otherReleases := (*peekRace).otherRenews, (*peekRace).otherReleases
 	renewAround := func(steps ...raceStep) raceStep {
 		return func(r *peekRace) {
 			r.afterWrite = steps
@@ -162,9 +164,9 @@ func TestPeekReplacesTheLateResponseToAWrite(t *testing.T) {
 		r := newPeekRace(t)
 		delivery := make(chan struct{})
 		r.delivery = delivery
-		go r.renewThrough(r.client)
+		go r.renew()
 		time.Sleep(20 * ms)
-		check(t, r.other.Release(t.Context(), r.second))
+		r.otherReleases()
 		check(t, r.client.Peek(t.Context(), "k"))
 
 		r.duringPeek = []raceStep{(*peekRace).peek, func(*peekRace) {
@@ -180,7 +182,7 @@ func TestCacheKeepsTheClientsWriteIfARepeatedPeekFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newPeekRace(t)
 		r.peekErr = context.DeadlineExceeded
-		r.duringPeek = []raceStep{(*peekRace).peek, func(r *peekRace) { r.renewThrough(r.client) }}
+		r.duringPeek = []raceStep{(*peekRace).peek, (*peekRace).renew}
 		check(t, r.client.Peek(t.Context(), "k"))
 		r.checkCache()
 	})
@@ -203,8 +205,8 @@ func TestPollReadsBeforeItAnnouncesAReleaseThatOnlyARepeatedPeekShows(t *testing
 
 		var released int64
 		r.duringPeek = []raceStep{(*peekRace).peek, func(r *peekRace) {
-			r.renewThrough(r.client)
-			check(t, r.other.Release(t.Context(), r.second))
+			r.renew()
+			r.otherReleases()
 			released = r.requests.Load()
 		}}
 		check(t, r.client.Peek(t.Context(), "k"))
@@ -215,13 +217,13 @@ func TestPollReadsBeforeItAnnouncesAReleaseThatOnlyARepeatedPeekShows(t *testing
 }
 
 func TestPeekIsNotRepeatedIfTheOrderIsKnown(t *testing.T) {
-	for name, writer := range map[string]func(*peekRace) *kvstore.Store{
-		"unchanged cache": func(r *peekRace) *kvstore.Store { return r.other },
-		"equal versions":  func(r *peekRace) *kvstore.Store { return r.client },
+	for name, write := range map[string]raceStep{
+		"unchanged cache": (*peekRace).otherRenews,
+		"equal versions":  (*peekRace).renew,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newPeekRace(t)
-			r.duringPeek = []raceStep{func(r *peekRace) { r.renewThrough(writer(r)) }, (*peekRace).peek}
+			r.duringPeek = []raceStep{write, (*peekRace).peek}
 			check(t, r.client.Peek(t.Context(), "k"))
 			if n := r.peeks.Load(); n != 0 {
 				t.Errorf("%s: %d further peeks, want none", name, n)
