@@ -97,7 +97,8 @@ type Pool interface {
 	Connections() int
 }
 
-// Pipeliner is implemented by drivers that can write and then read in one round trip.
+// Pipeliner is implemented by drivers that can write and then read in one round trip. The store then also
+// polls several locks in one Get.
 type Pipeliner interface {
 	// PutGet is Put followed by Get, which runs even if the condition does not hold. The two need not
 	// be atomic, but the write must be committed before the read starts. The error may be wrapped in
@@ -108,8 +109,8 @@ type Pipeliner interface {
 // costlyReader is implemented by the MongoDB driver, whose Get takes three requests and a replicated write.
 // Its methods omit the reads on which no decision depends. It is not part of the API.
 type costlyReader interface {
-	// PeekItem returns the version of an item that the server has now, even if it is not committed.
-	PeekItem(ctx context.Context, key string) (Item, error)
+	// PeekItems returns the version of each item that the server has now, even if it is not committed.
+	PeekItems(ctx context.Context, keys ...string) ([]Item, error)
 	// PutOrGet is PutGet, but reads only if the condition does not hold.
 	PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
 }

@@ -24,8 +24,15 @@ func (s *Store) WaiterRecords(key string) int {
 	return len(s.waiters[key])
 }
 
-// Peek polls a lock with a peek, regardless of the age of the view.
-func (s *Store) Peek(ctx context.Context, key string) error {
-	_, err := s.peek(ctx, s.driver.(costlyReader), key, 0)
+// Peek polls locks with one peek, regardless of the age of the view.
+func (s *Store) Peek(ctx context.Context, key string, others ...string) error {
+	var polls []*plannedPoll
+	for _, other := range others {
+		polls = append(polls, &plannedPoll{key: other})
+	}
+	_, err := s.peek(ctx, s.driver.(costlyReader), key, polls, 0)
 	return err
 }
+
+// SeparatePolls makes each poll a request of its own. The store must not be in use yet.
+func (s *Store) SeparatePolls() { s.readsAtOnce = false }

@@ -22,7 +22,7 @@ type peekRace struct {
 	lag           time.Duration // of the server's clock
 
 	duringPeek []raceStep    // run once, during the client's next peek
-	peeked     kvstore.Item  // the result of that peek
+	peeked     kvstore.Item  // the result of that peek for its last key
 	peekErr    error         // the result of every later peek, if set
 	afterWrite []raceStep    // run once, between the client's next write and the read that follows it
 	delivery   chan struct{} // if set, the response to that write waits for it
@@ -54,17 +54,17 @@ func (r *peekRace) run(steps []raceStep) {
 	}
 }
 
-func (r *peekRace) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+func (r *peekRace) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
 	steps := r.duringPeek
 	r.duringPeek = nil
 	switch {
 	case steps != nil:
 		r.run(steps)
-		return r.peeked, nil
+		return append(make([]kvstore.Item, len(keys)-1), r.peeked), nil
 	case r.peekErr != nil:
-		return kvstore.Item{}, r.peekErr
+		return nil, r.peekErr
 	}
-	return r.peeking.PeekItem(ctx, key)
+	return r.peeking.PeekItems(ctx, keys...)
 }
 
 func (r *peekRace) PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
@@ -157,6 +157,15 @@ func TestCacheKeepsTheLaterVersionAfterAPeek(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCombinedPeekDoesNotReplaceALaterWriteOfAnotherKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPeekRace(t)
+		r.duringPeek = []raceStep{(*peekRace).peek, (*peekRace).renew}
+		check(t, r.client.Peek(t.Context(), "unused", "k"))
+		r.checkCache()
+	})
 }
 
 func TestPeekReplacesTheLateResponseToAWrite(t *testing.T) {

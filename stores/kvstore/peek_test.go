@@ -24,7 +24,7 @@ type peeking struct {
 	began atomic.Pointer[time.Time] // of the latest peek
 }
 
-func (p *peeking) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+func (p *peeking) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
 	now := time.Now()
 	previous := p.began.Swap(&now)
 	if previous == nil || now.Sub(*previous) > p.read {
@@ -32,11 +32,8 @@ func (p *peeking) PeekItem(ctx context.Context, key string) (kvstore.Item, error
 	}
 	p.peeks.Add(1)
 	time.Sleep(ms)
-	items, _, err := p.Driver.Get(ctx, key)
-	if err != nil {
-		return kvstore.Item{}, err
-	}
-	return items[0], nil
+	items, _, err := p.Driver.Get(ctx, keys...)
+	return items, err
 }
 
 func (p *peeking) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {
@@ -60,8 +57,11 @@ func peekingClient(t *testing.T, server kvstore.Driver, latency time.Duration) (
 }
 
 // standBy waits through d for keys that another client holds for 2 s, and returns how long the takeover lasts.
+// It polls each key separately, because the grouping of polls would hide the effect of peeks.
 func standBy(t *testing.T, server, d kvstore.Driver, keys int) time.Duration {
-	holder, standby := process(t, server, kvstore.Config{}), process(t, d, kvstore.Config{})
+	store := open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
+	store.SeparatePolls()
+	holder, standby := process(t, server, kvstore.Config{}), newLocker(t, store)
 	released := time.Now().Add(2 * time.Second)
 	together(t, keys, func(i int) error {
 		held, err := holder.Acquire(t.Context(), strconv.Itoa(i))

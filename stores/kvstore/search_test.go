@@ -118,17 +118,17 @@ type peekingLink struct {
 	link link
 }
 
-func (p peekingLink) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
+func (p peekingLink) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
 	l := p.link
 	if err := l.wait(); err != nil {
-		return kvstore.Item{}, err
+		return nil, err
 	}
-	items, _, _ := l.server.Get(ctx, key)
+	items, _, _ := l.server.Get(ctx, keys...)
 	l.peeked = append(l.peeked, items[0])
 	if l.rand.IntN(4) == 0 {
-		return l.peeked[l.rand.IntN(len(l.peeked))], nil
+		items[0] = l.peeked[l.rand.IntN(len(l.peeked))]
 	}
-	return items[0], nil
+	return items, nil
 }
 
 func (p peekingLink) PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error) {

@@ -1,6 +1,7 @@
 package kvstore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -69,6 +70,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	defer timer.Stop()
 	var polled time.Time
 	var caller *batching.Caller
+	alone := true // the next poll is the first, or repeats one that another waiter failed to make
 	defer func() { s.movePoller(caller, nil) }()
 	for {
 		shortest := max(s.config.Poll, time.Duration(s.latency.Load()))
@@ -86,22 +88,37 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			next = s.nearestBeat(next, beat, local)
 			gathers = true // waiting for the others only shifts the beat, so it pays at any distance
 		}
+		var planned *plannedPoll
+		waitsByItself := local.wait != quorum.WaitNone && caller == nil
+		if s.readsAtOnce && waitsByItself && !alone {
+			planned = s.planPoll(r.Key, next, interval)
+		}
 		timer.Reset(time.Until(next))
+		due := false
 		select {
 		case <-ctx.Done():
+			s.withdrawPoll(planned)
 			return nil
 		case <-w.replan:
-			continue
 		case <-timer.C:
+			due = true
 		}
-		e, err := s.pollOnce(ctx, r, w, gathers)
+		if taken := s.withdrawPoll(planned); taken {
+			read := s.awaitPoll(ctx, planned, r.Limit)
+			polled, alone = cmp.Or(read, polled), read.IsZero()
+			continue
+		}
+		if !due {
+			continue
+		}
+		e, err := s.pollOnce(ctx, r, w, gathers, planned != nil)
 		if err != nil {
 			return err
 		}
 		if polled.IsZero() {
 			w.start(e)
 		}
-		polled = time.Now()
+		polled, alone = time.Now(), false
 	}
 }
 
@@ -139,8 +156,9 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 
 // pollOnce waits for one of the client's maxPolls slots and for a turn, and reads the lock. Only the
 // read can time out, so a busy client polls less often but keeps its watches. If gathers is true, a
-// shared read waits for the caller's other requests.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers bool) (e *entry, err error) {
+// shared read waits for the caller's other requests. If combines is true, any other read also makes the
+// planned polls that are almost due.
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers, combines bool) (e *entry, err error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
 		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
 		if gathers {
@@ -161,7 +179,12 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gat
 	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
 		ctx, cancel := request.Bound(ctx, r.Limit)
 		defer cancel()
-		e, err = s.refresh(ctx, r.Key)
+		var others []*plannedPoll
+		if combines {
+			others = s.takePolls(r.Key)
+			defer finishPolls(others)
+		}
+		e, err = s.refresh(ctx, r.Key, others)
 		return err
 	})
 	return e, err

@@ -139,11 +139,11 @@ func (d *driver) page(ctx context.Context, concern, match bson.M, cursor string)
 	return items, next, nil
 }
 
-// read returns items from the snapshot at a timestamp.
-func (d *driver) read(ctx context.Context, at bson.Timestamp, keys []string) ([]kvstore.Item, error) {
+// read returns items with a read concern.
+func (d *driver) read(ctx context.Context, concern bson.M, keys []string) ([]kvstore.Item, error) {
 	items := make([]kvstore.Item, len(keys))
 	for cursor, more := "", len(keys) > 0; more; more = cursor != "" {
-		page, next, err := d.page(ctx, snapshotAt(at), bson.M{"$in": keys}, cursor)
+		page, next, err := d.page(ctx, concern, bson.M{"$in": keys}, cursor)
 		if err != nil {
 			return nil, err
 		}
@@ -168,11 +168,11 @@ func (d *driver) change(ctx context.Context, verb, list string, statement any, k
 			return false, nil, err
 		}
 		if !at.IsZero() {
-			items, err = d.read(ctx, at, keys.applied)
+			items, err = d.read(ctx, snapshotAt(at), keys.applied)
 			return true, items, err
 		}
 		if at, err = d.barrier(ctx); err == nil {
-			items, err = d.read(ctx, at, append([]string{key}, keys.rejected...))
+			items, err = d.read(ctx, snapshotAt(at), append([]string{key}, keys.rejected...))
 		}
 		if err != nil {
 			return false, nil, quorum.Undelivered(err)
@@ -201,7 +201,7 @@ func (d *driver) put(ctx context.Context, key string, value []byte, expect strin
 func (d *driver) Get(ctx context.Context, keys ...string) (items []kvstore.Item, status kvstore.Status, err error) {
 	at, err := d.barrier(ctx)
 	if err == nil {
-		items, err = d.read(ctx, at, keys)
+		items, err = d.read(ctx, snapshotAt(at), keys)
 	}
 	if err == nil {
 		status, err = d.status(ctx)
@@ -209,10 +209,9 @@ func (d *driver) Get(ctx context.Context, keys ...string) (items []kvstore.Item,
 	return items, status, err
 }
 
-// PeekItem lets kvstore poll without a barrier. The item may be outdated or uncommitted.
-func (d *driver) PeekItem(ctx context.Context, key string) (kvstore.Item, error) {
-	items, _, err := d.page(ctx, bson.M{"level": "local"}, bson.M{"$eq": key}, "")
-	return items[key], err
+// PeekItems lets kvstore poll without a barrier. The items may be outdated or uncommitted.
+func (d *driver) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
+	return d.read(ctx, bson.M{"level": "local"}, keys)
 }
 
 func (d *driver) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {

@@ -20,7 +20,7 @@ var slowSince = time.Now()
 type pipeline interface {
 	kvstore.Driver
 	kvstore.Pipeliner
-	PeekItem(ctx context.Context, key string) (kvstore.Item, error)
+	PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error)
 	PutOrGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (string, []kvstore.Item, kvstore.Status, error)
 }
 
