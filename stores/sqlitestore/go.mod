@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104103305-fe2d9e124c73
+	github.com/quorumlock/quorum v0.0.0-20270104115330-aaf684c3d33a
 	modernc.org/sqlite v1.62.0
 )
 
