@@ -104,18 +104,23 @@ func newStandby(t *testing.T, keys int, connect connector) *standby {
 	initStore(t, s.holder)
 	s.store.StopCleaning()
 	for i := range keys {
-		held, queued := request(strconv.Itoa(i)), request(strconv.Itoa(i))
-		_, err := s.holder.Acquire(t.Context(), held)
-		check(t, err)
-		s.held = append(s.held, held)
-		queued.Wait, queued.Keep, queued.Claim, queued.Limit = quorum.WaitTake, ttl, time.Second, time.Second
-		if _, err := s.store.Acquire(t.Context(), queued); quorum.OutcomeOf(err) != quorum.OutcomeContended {
-			t.Fatalf("Acquire = %v, want a rejection", err)
-		}
-		s.watch(t, queued)
+		s.queueFor(t, strconv.Itoa(i))
 		time.Sleep(300 * time.Microsecond)
 	}
 	return s
+}
+
+// queueFor lets the holder acquire a key, and the standby wait for it.
+func (s *standby) queueFor(t *testing.T, key string) {
+	held, queued := request(key), request(key)
+	_, err := s.holder.Acquire(t.Context(), held)
+	check(t, err)
+	s.held = append(s.held, held)
+	queued.Wait, queued.Keep, queued.Claim, queued.Limit = quorum.WaitTake, ttl, time.Second, time.Second
+	if _, err := s.store.Acquire(t.Context(), queued); quorum.OutcomeOf(err) != quorum.OutcomeContended {
+		t.Fatalf("Acquire = %v, want a rejection", err)
+	}
+	s.watch(t, queued)
 }
 
 // watch records the turn or the failure of a watch that lasts until the end of the test.
@@ -247,12 +252,13 @@ func TestCorruptLockEndsOnlyItsOwnWatch(t *testing.T) {
 	forReadsAndPeeks(t, func(t *testing.T, connect connector) {
 		for i := range 8 {
 			s, key := newStandby(t, 8, connect), strconv.Itoa(i)
-			time.Sleep(100 * ms)
+			time.Sleep(400 * ms)
+			s.queueFor(t, "recent") // its frequent polls must not keep reading the corrupt item
 			s.inspect(func() {
 				s.corrupt = kvstore.LockKey(key)
 				delete(s.began, s.corrupt)
 			})
-			time.Sleep(30 * ms) // two intervals
+			time.Sleep(50 * ms) // one interval
 			s.checkGaps(t, 0)
 			s.inspect(func() {
 				if len(s.failed) != 1 || s.failed[key] == nil {
