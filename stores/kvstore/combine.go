@@ -2,9 +2,11 @@ package kvstore
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	batching "github.com/quorumlock/quorum/internal/batch"
 )
 
@@ -12,8 +14,10 @@ import (
 // keys does not send a request for each. No poll waits for others to become due.
 
 const (
-	// A poll may be made early by a quarter of its interval, so a lock is read at most a third more often.
+	// A poll may be made early by a quarter of its interval.
 	earlyPollDivisor = 4
+	// A group polls an eighth sooner, because waiters that notice their turns together take longer to acquire.
+	groupPollDivisor = 8
 	// maxCombined limits the locks of one request. Their waiters notice simultaneous releases together, and
 	// each then needs a connection.
 	maxCombined = 4
@@ -21,10 +25,19 @@ const (
 	maxSearched = 32
 )
 
+// pollOutcome says who made a watch's last poll.
+type pollOutcome int
+
+const (
+	noPoll    pollOutcome = iota // the watch is new, or another waiter failed to make the poll; the next is separate
+	ownPoll                      // the watch itself
+	groupPoll                    // another waiter
+)
+
 // plannedPoll is a waiter's next poll, which the poll of another waiter may take over.
 type plannedPoll struct {
-	key      string
-	earliest time.Time
+	key           string
+	earliest, due time.Time
 
 	taken time.Time     // guarded by Store.mu while the poll is in Store.planned
 	done  chan struct{} // closed when the request that took the poll has ended
@@ -33,7 +46,7 @@ type plannedPoll struct {
 
 // planPoll offers a poll to other waiters until it is withdrawn.
 func (s *Store) planPoll(key string, due time.Time, interval time.Duration) *plannedPoll {
-	p := &plannedPoll{key: key, earliest: due.Add(-interval / earlyPollDivisor)}
+	p := &plannedPoll{key: key, earliest: due.Add(-interval / earlyPollDivisor), due: due}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.planned[p] = struct{}{}
@@ -69,23 +82,53 @@ func (s *Store) awaitPoll(ctx context.Context, p *plannedPoll, timeout time.Dura
 	}
 }
 
+// pollCombined is pollSeparately, but also makes the planned polls that are almost due.
+func (s *Store) pollCombined(ctx context.Context, r *quorum.Request) (e *entry, err error) {
+	var others []*plannedPoll
+	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
+		others = s.takePolls(r.Key)
+		defer finishPolls(others)
+		e, err = s.refresh(ctx, r, others)
+		return err
+	})
+	anotherItemMayBeTheCause := err != nil && len(others) > 0 && !errors.Is(err, context.DeadlineExceeded)
+	if anotherItemMayBeTheCause {
+		return s.pollSeparately(ctx, r)
+	}
+	return e, err
+}
+
 // takePolls removes and returns planned polls that may be made together with that of key. Their keys differ from
 // it and from each other, as the driver requires. The caller must pass them to finishPolls.
+//
+// It prefers those that are due first. Otherwise each request would draw later polls forward, until all coincide.
 func (s *Store) takePolls(key string) (taken []*plannedPoll) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, keys, searched := time.Now(), []string{key}, 0
-	for p := range s.planned { // in random order
-		if !now.Before(p.earliest) && !slices.Contains(keys, p.key) {
+	now, keys := time.Now(), []string{key}
+	for _, p := range s.almostDue(now) {
+		if len(keys) < maxCombined && !slices.Contains(keys, p.key) {
 			delete(s.planned, p)
 			p.taken, p.done = now, make(chan struct{})
 			taken, keys = append(taken, p), append(keys, p.key)
 		}
-		if searched++; searched == maxSearched || len(keys) == maxCombined {
+	}
+	return taken
+}
+
+// almostDue returns planned polls that may be made now, in the order in which they are due. s.mu must be held.
+func (s *Store) almostDue(now time.Time) (polls []*plannedPoll) {
+	searched := 0
+	for p := range s.planned { // in random order
+		if !now.Before(p.earliest) {
+			polls = append(polls, p)
+		}
+		if searched++; searched == maxSearched {
 			break
 		}
 	}
-	return taken
+	slices.SortFunc(polls, func(a, b *plannedPoll) int { return a.due.Compare(b.due) })
+	return polls
 }
 
 func finishPolls(taken []*plannedPoll) {

@@ -23,11 +23,12 @@ type fault func(context.Context) error
 type pollLog struct {
 	kvstore.Driver
 
-	mu      sync.Mutex
-	batches [][]string
-	began   map[string][]time.Time
-	faults  []fault // for the next reads of several locks
-	corrupt string  // the driver's key of an item that cannot be decoded
+	mu         sync.Mutex
+	batches    [][]string
+	began      map[string][]time.Time
+	faults     []fault // for the next reads of several locks
+	corrupt    string  // the driver's key of an item that cannot be decoded
+	unreadable string  // that of an item that fails the whole request
 }
 
 func (l *pollLog) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
@@ -46,6 +47,9 @@ func (l *pollLog) read(ctx context.Context, keys []string, n int) ([]kvstore.Ite
 		for _, key := range locks {
 			l.began[key] = append(l.began[key], time.Now())
 		}
+	}
+	if slices.Contains(locks, l.unreadable) {
+		fail = func(context.Context) error { return errors.New("invalid document") }
 	}
 	corrupt := slices.Index(locks, l.corrupt)
 	l.mu.Unlock()
@@ -68,7 +72,11 @@ func (l pipelinedLog) PutGet(ctx context.Context, key string, value []byte, expe
 	return pipelined{l.Driver}.PutGet(ctx, key, value, expect, keys...)
 }
 
-type peekingLog struct{ pipelinedLog }
+type combiningLog struct{ pipelinedLog }
+
+func (combiningLog) CombinesPolls() {}
+
+type peekingLog struct{ combiningLog }
 
 func (l peekingLog) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
 	items, _, err := l.read(ctx, keys, len(keys))
@@ -82,9 +90,9 @@ func (l peekingLog) PutOrGet(ctx context.Context, key string, value []byte, expe
 // connector adds optional methods to a pollLog.
 type connector func(*pollLog) kvstore.Driver
 
-func withoutPipeline(l *pollLog) kvstore.Driver { return l }
-func withPipeline(l *pollLog) kvstore.Driver    { return pipelinedLog{l} }
-func withPeeks(l *pollLog) kvstore.Driver       { return peekingLog{pipelinedLog{l}} }
+func withPipeline(l *pollLog) kvstore.Driver  { return pipelinedLog{l} }
+func withCombining(l *pollLog) kvstore.Driver { return combiningLog{pipelinedLog{l}} }
+func withPeeks(l *pollLog) kvstore.Driver     { return peekingLog{combiningLog{pipelinedLog{l}}} }
 
 // standby is a client that watches keys which another client holds.
 type standby struct {
@@ -166,7 +174,7 @@ func (s *standby) checkGaps(t *testing.T, slack time.Duration) {
 
 // forReadsAndPeeks runs a test in virtual time with each kind of driver that combines polls.
 func forReadsAndPeeks(t *testing.T, test func(t *testing.T, connect connector)) {
-	for name, connect := range map[string]connector{"reads": withPipeline, "peeks": withPeeks} {
+	for name, connect := range map[string]connector{"reads": withCombining, "peeks": withPeeks} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, connect) }) })
 	}
 }
@@ -181,9 +189,9 @@ func (s *standby) measure() (requests, locks int) {
 
 func TestPollsOfManyKeysShareRequests(t *testing.T) {
 	forReadsAndPeeks(t, func(t *testing.T, connect connector) {
-		usual, usualLocks := newStandby(t, 20, withoutPipeline).measure()
+		usual, usualLocks := newStandby(t, 20, withPipeline).measure()
 		if usualLocks != usual {
-			t.Errorf("a driver without a pipeline read %d locks in %d requests, want one in each", usualLocks, usual)
+			t.Errorf("a driver that does not combine polls read %d locks in %d requests, want one in each", usualLocks, usual)
 		}
 		if requests, locks := newStandby(t, 20, connect).measure(); requests > usual/2 || locks > usual*4/3 {
 			t.Errorf("%d requests for %d locks instead of %d, want at most half the requests and a third more locks", requests, locks, usual)
@@ -197,6 +205,35 @@ func TestCombiningDelaysNoPoll(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		s.checkGaps(t, 0)
 	})
+}
+
+// Waiters that notice their turns together compete for connections, which delays the handover.
+func TestGroupsOfPollsDoNotMerge(t *testing.T) {
+	const trials = 8
+	phases := 0
+	for range trials {
+		synctest.Test(t, func(t *testing.T) { phases += countPhases(t) })
+	}
+	if phases < 4*trials {
+		t.Errorf("five groups polled at %.1f different times on average, want at least 4", float64(phases)/trials)
+	}
+}
+
+// countPhases returns at how many different times 20 keys are polled after their waits began one after the other.
+func countPhases(t *testing.T) int {
+	s := newStandby(t, 0, withCombining)
+	for i := range 20 {
+		s.queueFor(t, strconv.Itoa(i))
+		time.Sleep(37 * ms)
+	}
+	time.Sleep(7 * time.Second) // until all keys have the same interval
+	phases := map[time.Time]bool{}
+	s.inspect(func() {
+		for _, reads := range s.began {
+			phases[reads[len(reads)-1]] = true
+		}
+	})
+	return len(phases)
 }
 
 func TestCombinedPollsAnnounceEveryTurn(t *testing.T) {
@@ -220,13 +257,14 @@ func TestCombinedPollsAnnounceEveryTurn(t *testing.T) {
 	})
 }
 
-func TestFailedPollEndsOnlyTheWatchThatSentIt(t *testing.T) {
+func TestFailedPollEndsAtMostTheWatchThatSentIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault fault
 		delay time.Duration // of the other keys' polls
+		ended int
 	}{
-		"reset":           {func(context.Context) error { return errors.New("connection reset") }, roundTrip},
-		"dead connection": {func(ctx context.Context) error { return sleep(ctx, time.Hour) }, 10*ms + roundTrip},
+		"reset":           {func(context.Context) error { return errors.New("connection reset") }, roundTrip, 0},
+		"dead connection": {func(ctx context.Context) error { return sleep(ctx, time.Hour) }, 10*ms + roundTrip, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			forReadsAndPeeks(t, func(t *testing.T, connect connector) {
@@ -239,8 +277,8 @@ func TestFailedPollEndsOnlyTheWatchThatSentIt(t *testing.T) {
 					t.Error("no polls were combined after the failure")
 				}
 				s.inspect(func() {
-					if len(s.failed) != 2 {
-						t.Errorf("the watches that ended are %v, want two", s.failed)
+					if len(s.failed) != c.ended {
+						t.Errorf("the watches that ended are %v, want %d", s.failed, c.ended)
 					}
 				})
 			})
@@ -266,6 +304,22 @@ func TestCorruptLockEndsOnlyItsOwnWatch(t *testing.T) {
 				}
 				if reads := len(s.began[s.corrupt]); reads > 2 {
 					t.Errorf("key %s was read %d times before its watch ended, want at most twice", key, reads)
+				}
+			})
+		}
+	})
+}
+
+func TestItemThatFailsTheDriverEndsOnlyItsOwnWatch(t *testing.T) {
+	forReadsAndPeeks(t, func(t *testing.T, connect connector) {
+		for i := range 8 {
+			s, key := newStandby(t, 8, connect), strconv.Itoa(i)
+			time.Sleep(400 * ms)
+			s.inspect(func() { s.unreadable = kvstore.LockKey(key) })
+			time.Sleep(50 * ms) // one interval
+			s.inspect(func() {
+				if len(s.failed) != 1 || s.failed[key] == nil {
+					t.Errorf("the watches that ended are %v, want only that of key %s", s.failed, key)
 				}
 			})
 		}

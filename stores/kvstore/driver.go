@@ -97,13 +97,19 @@ type Pool interface {
 	Connections() int
 }
 
-// Pipeliner is implemented by drivers that can write and then read in one round trip. The store then also
-// polls several locks in one Get.
+// Pipeliner is implemented by drivers that can write and then read in one round trip.
 type Pipeliner interface {
 	// PutGet is Put followed by Get, which runs even if the condition does not hold. The two need not
 	// be atomic, but the write must be committed before the read starts. The error may be wrapped in
 	// quorum.Undelivered only if the write was not applied.
 	PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
+}
+
+// pollCombiner is implemented by the MySQL and MongoDB drivers, whose Get takes no longer for a few keys than for
+// one. Any other driver may need a round trip for each. It is not part of the API.
+type pollCombiner interface {
+	// CombinesPolls is never called.
+	CombinesPolls()
 }
 
 // costlyReader is implemented by the MongoDB driver, whose Get takes three requests and a replicated write.

@@ -33,6 +33,3 @@ func (s *Store) Peek(ctx context.Context, key string, others ...string) error {
 	_, err := s.peek(ctx, s.driver.(costlyReader), key, polls, 0)
 	return err
 }
-
-// SeparatePolls makes each poll a request of its own. The store must not be in use yet.
-func (s *Store) SeparatePolls() { s.readsAtOnce = false }

@@ -129,11 +129,7 @@ func initStore(t *testing.T, store *kvstore.Store) {
 // process returns a Locker that has made no request yet.
 func process(t *testing.T, d kvstore.Driver, config kvstore.Config, options ...quorum.Option) *quorum.Locker {
 	config.Clock = clock.Go()
-	return newLocker(t, open(t, "s0", d, config), options...)
-}
-
-func newLocker(t *testing.T, store *kvstore.Store, options ...quorum.Option) *quorum.Locker {
-	l, err := quorum.New(store, append(options, quorum.WithClock(clock.Go()))...)
+	l, err := quorum.New(open(t, "s0", d, config), append(options, quorum.WithClock(clock.Go()))...)
 	check(t, err)
 	t.Cleanup(func() { _ = l.Close(context.Background()) })
 	return l

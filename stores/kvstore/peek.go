@@ -3,6 +3,9 @@ package kvstore
 import (
 	"context"
 	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // peekWindow is how long polls may peek after a view was requested. A peek does not show whether the
@@ -10,17 +13,19 @@ import (
 const peekWindow = 100 * time.Millisecond
 
 // refresh updates the cache and the watchers of a lock, with a peek if possible. The same request makes the other polls.
-func (s *Store) refresh(ctx context.Context, key string, others []*plannedPoll) (*entry, error) {
+func (s *Store) refresh(ctx context.Context, r *quorum.Request, others []*plannedPoll) (*entry, error) {
+	ctx, cancel := request.Bound(ctx, r.Limit)
+	defer cancel()
 	p, canPeek := s.driver.(costlyReader)
 	v, latency := s.latest.Load(), time.Duration(s.latency.Load())
 	hasRecentView := v != nil && s.config.Clock.Now().Sub(v.sent) < peekWindow
 	if !canPeek || !hasRecentView || latency == 0 { // without an estimate, a peek cannot keep the timing of a read
-		return s.readCombined(ctx, key, others)
+		return s.readCombined(ctx, r.Key, others)
 	}
 	// The last read can include a new connection. A lower cap would also cut ordinary jitter, so that peeks
 	// would be faster than reads on average.
 	readTime := min(v.received.Sub(v.sent), 2*latency)
-	return s.peek(ctx, p, key, others, readTime)
+	return s.peek(ctx, p, r.Key, others, readTime)
 }
 
 // peek caches a version of a lock that may be outdated or uncommitted. That is safe because it only

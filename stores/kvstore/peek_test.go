@@ -57,11 +57,8 @@ func peekingClient(t *testing.T, server kvstore.Driver, latency time.Duration) (
 }
 
 // standBy waits through d for keys that another client holds for 2 s, and returns how long the takeover lasts.
-// It polls each key separately, because the grouping of polls would hide the effect of peeks.
 func standBy(t *testing.T, server, d kvstore.Driver, keys int) time.Duration {
-	store := open(t, "s0", d, kvstore.Config{Clock: clock.Go()})
-	store.SeparatePolls()
-	holder, standby := process(t, server, kvstore.Config{}), newLocker(t, store)
+	holder, standby := process(t, server, kvstore.Config{}), process(t, d, kvstore.Config{})
 	released := time.Now().Add(2 * time.Second)
 	together(t, keys, func(i int) error {
 		held, err := holder.Acquire(t.Context(), strconv.Itoa(i))

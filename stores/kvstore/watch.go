@@ -1,7 +1,6 @@
 package kvstore
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -70,7 +69,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	defer timer.Stop()
 	var polled time.Time
 	var caller *batching.Caller
-	alone := true // the next poll is the first, or repeats one that another waiter failed to make
+	last := noPoll
 	defer func() { s.movePoller(caller, nil) }()
 	for {
 		shortest := max(s.config.Poll, time.Duration(s.latency.Load()))
@@ -81,6 +80,9 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		withOthers := s.movePoller(caller, local.origin.Caller) > 1 // a caller's only watch has nothing to share
 		caller = local.origin.Caller
 		interval := w.interval(local, watched, shortest, withOthers)
+		if last == groupPoll {
+			interval -= interval / groupPollDivisor
+		}
 		next := polled.Add(interval)
 		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
 		gathers := polled.IsZero() && local.origin.RoundTrip >= batching.Distant
@@ -90,7 +92,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		var planned *plannedPoll
 		waitsByItself := local.wait != quorum.WaitNone && caller == nil
-		if s.readsAtOnce && waitsByItself && !alone {
+		if _, combines := s.driver.(pollCombiner); combines && waitsByItself && last != noPoll {
 			planned = s.planPoll(r.Key, next, interval)
 		}
 		timer.Reset(time.Until(next))
@@ -104,8 +106,10 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 			due = true
 		}
 		if taken := s.withdrawPoll(planned); taken {
-			read := s.awaitPoll(ctx, planned, r.Limit)
-			polled, alone = cmp.Or(read, polled), read.IsZero()
+			last = noPoll
+			if read := s.awaitPoll(ctx, planned, r.Limit); !read.IsZero() {
+				polled, last = read, groupPoll
+			}
 			continue
 		}
 		if !due {
@@ -118,7 +122,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		if polled.IsZero() {
 			w.start(e)
 		}
-		polled, alone = time.Now(), false
+		polled, last = time.Now(), ownPoll
 	}
 }
 
@@ -158,7 +162,7 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 // read can time out, so a busy client polls less often but keeps its watches. If gathers is true, a
 // shared read waits for the caller's other requests. If combines is true, any other read also makes the
 // planned polls that are almost due.
-func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers, combines bool) (e *entry, err error) {
+func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers, combines bool) (*entry, error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
 		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
 		if gathers {
@@ -176,15 +180,15 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gat
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	if combines {
+		return s.pollCombined(ctx, r)
+	}
+	return s.pollSeparately(ctx, r)
+}
+
+func (s *Store) pollSeparately(ctx context.Context, r *quorum.Request) (e *entry, err error) {
 	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
-		ctx, cancel := request.Bound(ctx, r.Limit)
-		defer cancel()
-		var others []*plannedPoll
-		if combines {
-			others = s.takePolls(r.Key)
-			defer finishPolls(others)
-		}
-		e, err = s.refresh(ctx, r.Key, others)
+		e, err = s.refresh(ctx, r, nil)
 		return err
 	})
 	return e, err

@@ -209,6 +209,9 @@ func (d *driver) Get(ctx context.Context, keys ...string) (items []kvstore.Item,
 	return items, status, err
 }
 
+// CombinesPolls lets kvstore poll several locks in one request.
+func (d *driver) CombinesPolls() {}
+
 // PeekItems lets kvstore poll without a barrier. The items may be outdated or uncommitted.
 func (d *driver) PeekItems(ctx context.Context, keys ...string) ([]kvstore.Item, error) {
 	return d.read(ctx, bson.M{"level": "local"}, keys)

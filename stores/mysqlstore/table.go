@@ -34,6 +34,9 @@ func (t *table) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstor
 	return r.inOrder(keys), r.status, err
 }
 
+// CombinesPolls lets kvstore poll several locks in one Get.
+func (t *table) CombinesPolls() {}
+
 // Put implements [kvstore.Driver].
 func (t *table) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
 	version, _, _, err := t.PutGet(ctx, key, value, expect)
