@@ -236,6 +236,23 @@ func countPhases(t *testing.T) int {
 	return len(phases)
 }
 
+func TestGroupPollsSoonerThanASingleWaiter(t *testing.T) {
+	forReadsAndPeeks(t, func(t *testing.T, connect connector) {
+		single, group := newStandby(t, 1, connect), newStandby(t, 4, connect)
+		time.Sleep(6 * time.Second) // until the intervals have stopped growing
+		for _, s := range []*standby{single, group} {
+			s.inspect(func() { s.batches = nil })
+		}
+		time.Sleep(10 * time.Second)
+		var usual, polls int
+		single.inspect(func() { usual = len(single.batches) })
+		group.inspect(func() { polls = len(slices.Concat(group.batches...)) / 4 })
+		if polls < usual*11/10 {
+			t.Errorf("each key of a group was polled %d times and a single one %d times, want a tenth more", polls, usual)
+		}
+	})
+}
+
 func TestCombinedPollsAnnounceEveryTurn(t *testing.T) {
 	forReadsAndPeeks(t, func(t *testing.T, connect connector) {
 		s := newStandby(t, 200, connect)

@@ -105,8 +105,9 @@ type Pipeliner interface {
 	PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
 }
 
-// pollCombiner is implemented by the MySQL and MongoDB drivers, whose Get takes no longer for a few keys than for
-// one. Any other driver may need a round trip for each. It is not part of the API.
+// pollCombiner is implemented by the MySQL and MongoDB drivers. Their Get reads a snapshot in one query, which no
+// locked item blocks. Any other driver may need a round trip for each key, or rely on [Config.Poll], which a
+// combined poll can undercut by a third. It is not part of the API.
 type pollCombiner interface {
 	// CombinesPolls is never called.
 	CombinesPolls()

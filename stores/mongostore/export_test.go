@@ -50,3 +50,6 @@ func CheckHello(reply bson.M) error {
 func Explain(err error) error {
 	return (&driver{database: "locks", collection: defaultCollection}).explain(err)
 }
+
+// kvstore looks for this method at run time.
+var _ interface{ CombinesPolls() } = (*driver)(nil)

@@ -40,3 +40,6 @@ func (s *Store) AgeConnections() {
 
 // BusyTurns returns the number of turns that are in use or withheld.
 func (s *Store) BusyTurns() int { return len(s.table.turns) }
+
+// kvstore looks for this method at run time.
+var _ interface{ CombinesPolls() } = (*table)(nil)
