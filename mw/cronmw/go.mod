@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104123549-5ff08d9d3329
+	github.com/quorumlock/quorum v0.0.0-20270104125737-162430e366a6
 	github.com/robfig/cron/v3 v3.0.1
 )
