@@ -82,18 +82,20 @@ func (s *Store) awaitPoll(ctx context.Context, p *plannedPoll, timeout time.Dura
 	}
 }
 
-// pollCombined is pollSeparately, but also makes the planned polls that are almost due.
-func (s *Store) pollCombined(ctx context.Context, r *quorum.Request) (e *entry, err error) {
+// pollInTurn waits for a turn and reads a lock. If combines is true, it also makes the planned polls that are almost due.
+func (s *Store) pollInTurn(ctx context.Context, r *quorum.Request, combines bool) (e *entry, err error) {
 	var others []*plannedPoll
 	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
-		others = s.takePolls(r.Key)
-		defer finishPolls(others)
+		if combines {
+			others = s.takePolls(r.Key)
+			defer finishPolls(others)
+		}
 		e, err = s.refresh(ctx, r, others)
 		return err
 	})
 	anotherItemMayBeTheCause := err != nil && len(others) > 0 && !errors.Is(err, context.DeadlineExceeded)
 	if anotherItemMayBeTheCause {
-		return s.pollSeparately(ctx, r)
+		return s.pollInTurn(ctx, r, false)
 	}
 	return e, err
 }

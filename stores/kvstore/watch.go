@@ -180,18 +180,7 @@ func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gat
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if combines {
-		return s.pollCombined(ctx, r)
-	}
-	return s.pollSeparately(ctx, r)
-}
-
-func (s *Store) pollSeparately(ctx context.Context, r *quorum.Request) (e *entry, err error) {
-	err = s.scheduler.do(ctx, waiting, func(ctx context.Context) (err error) {
-		e, err = s.refresh(ctx, r, nil)
-		return err
-	})
-	return e, err
+	return s.pollInTurn(ctx, r, combines)
 }
 
 // interval returns the time between polls. It is a tenth of the time for which the key has been held,
