@@ -15,10 +15,13 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Store grants every lock. Its fencing tokens still increase, even across processes unless the
-// clock is set back, so resources that check tokens accept the writes. It keeps only the last
-// token and performs no I/O. [quorum.Combine] rejects it alongside any other store, and
-// [quorum.Cluster] always rejects it.
+// Store grants every lock. Its fencing tokens still increase, so resources that check tokens accept
+// the writes. A new Store derives its tokens from the clock. They exceed those of an earlier Store
+// or process, unless the clock was set back or that Store issued more than 223,000 tokens per
+// second, counting all keys.
+//
+// A Store keeps only the last token and performs no I/O. [quorum.Combine] rejects it alongside any
+// other store, and [quorum.Cluster] always rejects it.
 type Store struct {
 	name string
 

@@ -5,41 +5,47 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/stores/nullstore"
 )
 
 func TestNullGrantsEverythingWithIncreasingTokens(t *testing.T) {
-	locks, err := nullstore.NoLock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := locks.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	}()
-	last := int64(0)
-	for range 100 { // all for one key, and none is released
-		lease, err := locks.TryAcquire(t.Context(), "k")
+	synctest.Test(t, func(t *testing.T) {
+		locks, err := nullstore.NoLock(quorum.WithClock(clock.Go()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if lease.Token() <= last {
-			t.Fatalf("token %d is out of sequence after %d", lease.Token(), last)
+		defer func() {
+			if err := locks.Close(context.Background()); err != nil {
+				t.Error(err)
+			}
+		}()
+		const grants = 100
+		last := int64(0)
+		for range grants { // all for one key at one instant, and none is released
+			lease, err := locks.TryAcquire(t.Context(), "k")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if lease.Token() <= last {
+				t.Fatalf("token %d is out of sequence after %d", lease.Token(), last)
+			}
+			last = lease.Token()
+			if err := lease.Extend(t.Context(), time.Minute); err != nil || lease.Token() != last {
+				t.Fatalf("Extend = %v with token %d, want the same token", err, lease.Token())
+			}
 		}
-		last = lease.Token()
-		if err := lease.Extend(t.Context(), time.Minute); err != nil || lease.Token() != last {
-			t.Fatalf("Extend = %v with token %d, want the same token", err, lease.Token())
+		time.Sleep(grants * time.Second / 223_000) // the documented rate, which is the limit for a new process
+		later, err := nullstore.New("another process").Acquire(t.Context(), quorum.Request{Key: "k", TTL: time.Second})
+		if err != nil || later.Token <= last {
+			t.Errorf("a new process starts at token %d, want more than %d (error %v)", later.Token, last, err)
 		}
-	}
-	later, err := nullstore.New("another process").Acquire(t.Context(), quorum.Request{Key: "k", TTL: time.Second})
-	if err != nil || later.Token <= last {
-		t.Errorf("a new process starts at token %d, want more than %d (error %v)", later.Token, last, err)
-	}
+	})
 }
 
 func TestNullChangesItsMode(t *testing.T) {
