@@ -59,6 +59,7 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, tell func(quorum.Wa
 	if ctx.Err() != nil {
 		return nil
 	}
+	s.noteFailedPoll(err)
 	return s.wrap(request.Watch, r.Key, err)
 }
 

@@ -1,6 +1,7 @@
 package kvstore
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -96,6 +97,24 @@ func (b *batch) endYield() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.yields, b.key)
+}
+
+// noteFailedPoll records an outage if a poll has timed out. A busy lock delays only writes, and a caller's
+// deadline does not apply to polls.
+func (s *Store) noteFailedPoll(err error) {
+	if errors.Is(err, context.DeadlineExceeded) {
+		s.outage.Store(true)
+	}
+}
+
+// endYieldsAfterOutage ends all yields at the first response after an outage. The writes that timed out had no
+// competitor to yield to, and a waiter that yields does not pass on a turn that has expired.
+func (s *Store) endYieldsAfterOutage() {
+	if recovered := s.outage.Swap(false); recovered {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		clear(s.yields)
+	}
 }
 
 func (s *Store) yieldOf(key string) yield {

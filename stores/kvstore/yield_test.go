@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -104,4 +106,79 @@ func TestWaitersThatYieldDoNotDelayOtherCalls(t *testing.T) {
 			}
 		}
 	})
+}
+
+// joinsAfterTimeouts lets the named requests of a waiter time out in order, and reports whether its next
+// request enters the queue. At "recover", the server answers a read.
+func joinsAfterTimeouts(t *testing.T, steps []string) bool {
+	s := newScene(t)
+	var readsHang, writesHang atomic.Bool
+	store := open(t, "a", delayedByContent{
+		Driver: s.server,
+		get:    func([]string) time.Duration { return foreverIf(readsHang.Load()) },
+		put:    func([]byte) time.Duration { return foreverIf(writesHang.Load()) },
+	}, kvstore.Config{Clock: clock.Go()})
+	store.StopCleaning()
+	_, err := s.other.Acquire(t.Context(), request("k"))
+	check(t, err)
+	waiter := request("k")
+	waiter.Limit, waiter.Wait, waiter.Keep, waiter.Claim = time.Second, quorum.WaitQueue, time.Minute, time.Second
+	poll := request("k")
+	poll.Limit = 10 * ms
+	_, err = store.Inspect(t.Context(), poll) // so that the waiter can write without reading
+	check(t, err)
+
+	for _, step := range steps {
+		readsHang.Store(step == "poll")
+		writesHang.Store(step == "write")
+		want := context.DeadlineExceeded
+		switch step {
+		case "write":
+			_, err = store.Acquire(t.Context(), waiter)
+		case "poll":
+			err = store.Watch(t.Context(), poll, func(quorum.Wake) {})
+		case "recover":
+			_, err = store.Inspect(t.Context(), poll)
+			want = nil
+		}
+		if !errors.Is(err, want) {
+			t.Fatalf("step %q returned %v, want %v", step, err, want)
+		}
+	}
+
+	readsHang.Store(false)
+	writesHang.Store(false)
+	if _, err = store.Acquire(t.Context(), waiter); !errors.Is(err, quorum.ErrHeld) {
+		t.Fatalf("Acquire = %v, want ErrHeld", err)
+	}
+	state, err := s.other.Inspect(t.Context(), poll)
+	check(t, err)
+	return state.Waiting == 1
+}
+
+func TestWaitersYieldToABusyLockButNotAfterAnOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		steps  []string
+		yields bool
+	}{
+		"the write notices the outage first": {steps: []string{"write", "poll"}},
+		"the poll notices the outage first":  {steps: []string{"poll", "write"}},
+		"only the write is slow":             {steps: []string{"write"}, yields: true},
+		"the write is slow after an outage":  {steps: []string{"poll", "recover", "write"}, yields: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const runs = 20 // about one yield in 30 ends before the request returns
+			yields := 0
+			for range runs {
+				synctest.Test(t, func(t *testing.T) {
+					if !joinsAfterTimeouts(t, c.steps) {
+						yields++
+					}
+				})
+			}
+			if (yields > 0) != c.yields {
+				t.Errorf("the waiter yielded in %d of %d runs", yields, runs)
+			}
+		})
+	}
 }
