@@ -69,9 +69,12 @@ func conflictPause(before, after *lock, n int, took time.Duration) time.Duration
 }
 
 func queuePause(l *lock, n int, took time.Duration) time.Duration {
-	writes := min(math.Pow(queuePauseFactor, float64(n)), float64(queuePauseFactor*(1+len(l.state.Queue))))
+	writes := min(math.Pow(queuePauseFactor, float64(n)), float64(mostPausedWrites(l)))
 	return time.Duration(writes) * took
 }
+
+// mostPausedWrites returns the longest pause of a waiter for l, as a number of writes.
+func mostPausedWrites(l *lock) int { return queuePauseFactor * (1 + len(l.state.Queue)) }
 
 // partOfTimeLeft returns the nth part of the time until ctx's deadline, but at most limit.
 func partOfTimeLeft(ctx context.Context, n, limit time.Duration) time.Duration {

@@ -99,21 +99,32 @@ func (b *batch) endYield() {
 	delete(b.yields, b.key)
 }
 
-// noteFailedPoll records an outage if a poll has timed out. A busy lock delays only writes, and a caller's
-// deadline does not apply to polls.
+// noteFailedPoll records a poll that timed out, which suggests that the whole server hangs.
 func (s *Store) noteFailedPoll(err error) {
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.outage.Store(true)
+		s.hung.Store(true)
 	}
 }
 
-// endYieldsAfterOutage ends all yields at the first response after an outage. The writes that timed out had no
-// competitor to yield to, and a waiter that yields does not pass on a turn that has expired.
-func (s *Store) endYieldsAfterOutage() {
-	if recovered := s.outage.Swap(false); recovered {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		clear(s.yields)
+// shortenYieldsAfterHang limits each yield to the longest that its queue needs at the usual latency, if a poll has timed
+// out since the last call. A hung write causes a much longer yield, in which the waiter does not store the next turn
+// of a free lock. Ending the yields would let a large fleet keep the holder from renewing.
+func (s *Store) shortenYieldsAfterHang() {
+	hung, latency := s.hung.Swap(false), time.Duration(s.latency.Load())
+	if !hung || latency == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, y := range s.yields {
+		e := s.cache[key]
+		if e == nil {
+			continue
+		}
+		if limit := time.Duration(mostPausedWrites(&e.lock)) * latency; time.Until(y.until) > limit {
+			y.until = time.Now().Add(randomBelow(limit))
+			s.yields[key] = y
+		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -108,70 +107,88 @@ func TestWaitersThatYieldDoNotDelayOtherCalls(t *testing.T) {
 	})
 }
 
-// joinsAfterTimeouts lets the named requests of a waiter time out in order, and reports whether its next
-// request enters the queue. At "recover", the server answers a read.
-func joinsAfterTimeouts(t *testing.T, steps []string) bool {
+// yieldsAfter lets a waiter's requests fail in the order of steps, and reports whether it still yields
+// ten writes after the server has recovered. The lock has a holder and the given number of other waiters.
+func yieldsAfter(t *testing.T, others int, steps []string) bool {
+	const writeTime = 10 * ms
 	s := newScene(t)
-	var readsHang, writesHang atomic.Bool
+	var step string
+	server := newPool(s.server, 0, 0, 0)
+	server.admit = func() error {
+		if step == "poll is refused" {
+			return errors.New("connection refused")
+		}
+		return nil
+	}
 	store := open(t, "a", delayedByContent{
-		Driver: s.server,
-		get:    func([]string) time.Duration { return foreverIf(readsHang.Load()) },
-		put:    func([]byte) time.Duration { return foreverIf(writesHang.Load()) },
+		Driver: server,
+		get:    func([]string) time.Duration { return foreverIf(step == "poll hangs") },
+		put:    func([]byte) time.Duration { return writeTime + foreverIf(step == "write hangs") },
 	}, kvstore.Config{Clock: clock.Go()})
 	store.StopCleaning()
+	s.use(store, "first")
+	newWaiter := func() quorum.Request {
+		r := request("k")
+		r.Limit, r.Wait, r.Keep, r.Claim = time.Second, quorum.WaitQueue, time.Minute, time.Second
+		return r
+	}
+	join := func(store *kvstore.Store, r quorum.Request) {
+		if _, err := store.Acquire(t.Context(), r); !errors.Is(err, quorum.ErrHeld) {
+			t.Fatalf("Acquire = %v, want ErrHeld", err)
+		}
+	}
+	waiting := func() int {
+		state, err := store.Inspect(t.Context(), request("k"))
+		check(t, err)
+		return state.Waiting
+	}
 	_, err := s.other.Acquire(t.Context(), request("k"))
 	check(t, err)
-	waiter := request("k")
-	waiter.Limit, waiter.Wait, waiter.Keep, waiter.Claim = time.Second, quorum.WaitQueue, time.Minute, time.Second
-	poll := request("k")
-	poll.Limit = 10 * ms
-	_, err = store.Inspect(t.Context(), poll) // so that the waiter can write without reading
-	check(t, err)
+	for range others {
+		join(s.other, newWaiter())
+	}
+	waiting() // caches the lock, so that the waiter writes without reading
 
-	for _, step := range steps {
-		readsHang.Store(step == "poll")
-		writesHang.Store(step == "write")
-		want := context.DeadlineExceeded
+	waiter, poll := newWaiter(), request("k")
+	poll.Limit = writeTime
+	for _, step = range append(steps, "recovery") {
 		switch step {
-		case "write":
+		case "recovery":
+			waiting()
+			continue
+		case "write hangs":
 			_, err = store.Acquire(t.Context(), waiter)
-		case "poll":
+		default:
 			err = store.Watch(t.Context(), poll, func(quorum.Wake) {})
-		case "recover":
-			_, err = store.Inspect(t.Context(), poll)
-			want = nil
 		}
-		if !errors.Is(err, want) {
-			t.Fatalf("step %q returned %v, want %v", step, err, want)
+		if err == nil || errors.Is(err, quorum.ErrHeld) {
+			t.Fatalf("%s: the request returned %v, want a failure", step, err)
 		}
 	}
-
-	readsHang.Store(false)
-	writesHang.Store(false)
-	if _, err = store.Acquire(t.Context(), waiter); !errors.Is(err, quorum.ErrHeld) {
-		t.Fatalf("Acquire = %v, want ErrHeld", err)
-	}
-	state, err := s.other.Inspect(t.Context(), poll)
-	check(t, err)
-	return state.Waiting == 1
+	time.Sleep(10 * writeTime)
+	join(store, waiter)
+	return waiting() == others
 }
 
-func TestWaitersYieldToABusyLockButNotAfterAnOutage(t *testing.T) {
+func TestHungServerDoesNotLengthenTheYieldOfAWaiter(t *testing.T) {
 	for name, c := range map[string]struct {
+		others int
 		steps  []string
 		yields bool
 	}{
-		"the write notices the outage first": {steps: []string{"write", "poll"}},
-		"the poll notices the outage first":  {steps: []string{"poll", "write"}},
-		"only the write is slow":             {steps: []string{"write"}, yields: true},
-		"the write is slow after an outage":  {steps: []string{"poll", "recover", "write"}, yields: true},
+		"the write times out first":      {steps: []string{"write hangs", "poll hangs"}},
+		"the poll times out first":       {steps: []string{"poll hangs", "write hangs"}},
+		"a long queue needs its yield":   {others: 40, steps: []string{"write hangs", "poll hangs"}, yields: true},
+		"only the write is slow":         {steps: []string{"write hangs"}, yields: true},
+		"the poll fails in another way":  {steps: []string{"write hangs", "poll is refused"}, yields: true},
+		"the write is slow after a hang": {steps: []string{"poll hangs", "recovery", "write hangs"}, yields: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			const runs = 20 // about one yield in 30 ends before the request returns
+			const runs = 20 // the length of a yield is random, and about one in 15 is too short to notice
 			yields := 0
 			for range runs {
 				synctest.Test(t, func(t *testing.T) {
-					if !joinsAfterTimeouts(t, c.steps) {
+					if yieldsAfter(t, c.others, c.steps) {
 						yields++
 					}
 				})
