@@ -38,8 +38,9 @@
 // After a conflict with another client's write, a lock's only holder retries immediately. Waiters pause
 // their writes to its queue for longer with each conflict, up to 3 s, which leaves gaps for the holder.
 // Meanwhile their requests only read, and return the rejection without confirming a new queue entry.
-// A write that times out counts as a conflict. If a poll times out too, the next successful read limits
-// each pause to the time that eight writes per waiter usually take.
+// A waiter's write to the queue that times out counts as a conflict. If a poll times out too, the next
+// successful read limits each pause to the usual time of eight writes for the waiter and for each cached
+// queue entry.
 //
 // # Stored data
 //

@@ -106,9 +106,9 @@ func (s *Store) noteFailedPoll(err error) {
 	}
 }
 
-// shortenYieldsAfterHang limits each yield to the longest that its queue needs at the usual latency, if a poll has timed
-// out since the last call. A hung write causes a much longer yield, in which the waiter does not store the next turn
-// of a free lock. Ending the yields would let a large fleet keep the holder from renewing.
+// shortenYieldsAfterHang limits each yield to the maximum for writes of the usual latency, if a poll has timed out
+// since the last call. A hung write causes a much longer yield, and a free lock stays unused while no waiter
+// records whose turn is next. Ending the yields would let a large fleet keep the holder from renewing.
 func (s *Store) shortenYieldsAfterHang() {
 	hung, latency := s.hung.Swap(false), time.Duration(s.latency.Load())
 	if !hung || latency == 0 {

@@ -107,9 +107,15 @@ func TestWaitersThatYieldDoNotDelayOtherCalls(t *testing.T) {
 	})
 }
 
-// yieldsAfter lets a waiter's requests fail in the order of steps, and reports whether it still yields
-// ten writes after the server has recovered. The lock has a holder and the given number of other waiters.
-func yieldsAfter(t *testing.T, others int, steps []string) bool {
+// failingWaiter is a client whose requests for a held lock fail until the server recovers.
+type failingWaiter struct {
+	others     int      // the waiters that are already in the queue
+	unmeasured bool     // the client has not written yet, so it has no estimate of the latency
+	steps      []string // its requests, in order
+}
+
+// yields reports whether the waiter still yields ten writes after the server has recovered.
+func (w failingWaiter) yields(t *testing.T) bool {
 	const writeTime = 10 * ms
 	s := newScene(t)
 	var step string
@@ -126,7 +132,9 @@ func yieldsAfter(t *testing.T, others int, steps []string) bool {
 		put:    func([]byte) time.Duration { return writeTime + foreverIf(step == "write hangs") },
 	}, kvstore.Config{Clock: clock.Go()})
 	store.StopCleaning()
-	s.use(store, "first")
+	if !w.unmeasured {
+		s.use(store, "first")
+	}
 	newWaiter := func() quorum.Request {
 		r := request("k")
 		r.Limit, r.Wait, r.Keep, r.Claim = time.Second, quorum.WaitQueue, time.Minute, time.Second
@@ -144,14 +152,14 @@ func yieldsAfter(t *testing.T, others int, steps []string) bool {
 	}
 	_, err := s.other.Acquire(t.Context(), request("k"))
 	check(t, err)
-	for range others {
+	for range w.others {
 		join(s.other, newWaiter())
 	}
 	waiting() // caches the lock, so that the waiter writes without reading
 
 	waiter, poll := newWaiter(), request("k")
 	poll.Limit = writeTime
-	for _, step = range append(steps, "recovery") {
+	for _, step = range append(w.steps, "recovery") {
 		switch step {
 		case "recovery":
 			waiting()
@@ -167,28 +175,29 @@ func yieldsAfter(t *testing.T, others int, steps []string) bool {
 	}
 	time.Sleep(10 * writeTime)
 	join(store, waiter)
-	return waiting() == others
+	return waiting() == w.others
 }
 
-func TestHungServerDoesNotLengthenTheYieldOfAWaiter(t *testing.T) {
+func TestYieldReturnsToItsUsualLengthAfterAHang(t *testing.T) {
+	hang := []string{"write hangs", "poll hangs"}
 	for name, c := range map[string]struct {
-		others int
-		steps  []string
+		waiter failingWaiter
 		yields bool
 	}{
-		"the write times out first":      {steps: []string{"write hangs", "poll hangs"}},
-		"the poll times out first":       {steps: []string{"poll hangs", "write hangs"}},
-		"a long queue needs its yield":   {others: 40, steps: []string{"write hangs", "poll hangs"}, yields: true},
-		"only the write is slow":         {steps: []string{"write hangs"}, yields: true},
-		"the poll fails in another way":  {steps: []string{"write hangs", "poll is refused"}, yields: true},
-		"the write is slow after a hang": {steps: []string{"poll hangs", "recovery", "write hangs"}, yields: true},
+		"the write times out first":           {failingWaiter{steps: hang}, false},
+		"the poll times out first":            {failingWaiter{steps: []string{"poll hangs", "write hangs"}}, false},
+		"a longer queue keeps a longer yield": {failingWaiter{others: 10, steps: hang}, true},
+		"the usual length is unknown":         {failingWaiter{unmeasured: true, steps: hang}, true},
+		"only the write is slow":              {failingWaiter{steps: []string{"write hangs"}}, true},
+		"the poll fails in another way":       {failingWaiter{steps: []string{"write hangs", "poll is refused"}}, true},
+		"the write is slow after a hang":      {failingWaiter{steps: []string{"poll hangs", "recovery", "write hangs"}}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			const runs = 20 // the length of a yield is random, and about one in 15 is too short to notice
+			const runs = 20 // the length of a yield is random, and up to a third are too short to notice
 			yields := 0
 			for range runs {
 				synctest.Test(t, func(t *testing.T) {
-					if yieldsAfter(t, c.others, c.steps) {
+					if c.waiter.yields(t) {
 						yields++
 					}
 				})
