@@ -193,7 +193,9 @@ func TestYieldReturnsToItsUsualLengthAfterAHang(t *testing.T) {
 		"the write is slow after a hang":      {failingWaiter{steps: []string{"poll hangs", "recovery", "write hangs"}}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			const runs = 20 // the length of a yield is random, and up to a third are too short to notice
+			// The length of a yield is random. With a longer queue, about three quarters are long enough to
+			// notice, and a quarter would remain if the longest ones were ended instead of shortened.
+			const runs = 200
 			yields := 0
 			for range runs {
 				synctest.Test(t, func(t *testing.T) {
@@ -202,7 +204,8 @@ func TestYieldReturnsToItsUsualLengthAfterAHang(t *testing.T) {
 					}
 				})
 			}
-			if (yields > 0) != c.yields {
+			tooFew, tooMany := c.yields && yields <= runs/2, !c.yields && yields > 0
+			if tooFew || tooMany {
 				t.Errorf("the waiter yielded in %d of %d runs", yields, runs)
 			}
 		})
