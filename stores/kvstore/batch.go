@@ -18,14 +18,15 @@ import (
 // each reading follows the start of every call. The package comment explains why the steps are safe.
 type batch struct {
 	*Store
-	key  string
-	jobs []*job // that have no result yet
-	lost int    // conflicts with the writes of other clients
+	key   string
+	jobs  []*job // that have no result yet
+	lost  int    // conflicts with the writes of other clients
+	began time.Time
 }
 
 // runBatch gives each job's call a decision that stands, or else an error.
 func (s *Store) runBatch(ctx context.Context, jobs []*job) error {
-	b, run := &batch{Store: s, key: jobs[0].group.key, jobs: slices.Clone(jobs)}, (*batch).view
+	b, run := &batch{Store: s, key: jobs[0].group.key, jobs: slices.Clone(jobs), began: time.Now()}, (*batch).view
 	if jobs[0].group.write {
 		run = (*batch).update
 	}
@@ -252,6 +253,7 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 			return next, false, nil
 		}
 		b.lost++
+		b.noteConflict()
 		limit := conflictPause(&snap.entry.lock, l, b.lost, took)
 		if !changesVotes(&snap.entry.lock.state, &l.state) {
 			b.dismissReleases(limit)

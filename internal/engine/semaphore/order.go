@@ -1,6 +1,7 @@
 package semaphore
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"sync/atomic"
@@ -30,7 +31,9 @@ type Waiter struct {
 	Ahead     int           // the number of older count locks when the call took its own
 	Active    time.Duration // the time since then
 	RoundTrip time.Duration // of the count lock's acquisition
-	Hold      time.Duration // the mean hold, or 0 if it is unknown
+	Hold      time.Duration // the mean hold of the call's Slots value, or 0 if it is unknown
+	LineHold  time.Duration // the same for other calls of its Locker
+	Congested bool          // the writes of different clients to the count lock keep conflicting
 	Nested    bool          // the caller already holds a slot
 
 	StoresKeepOrder     bool // they notify a waiter, and free the turnstile of a crashed one soon
@@ -55,19 +58,25 @@ func (w Waiter) IsOrdered() bool { return w.UntilOrdered() <= 0 }
 // A call that waits far longer than short holds explain has been wrong, or overtaken too often. That limit
 // grows with the waiters ahead, and leaves out the time for which the call was parked. Otherwise a whole
 // backlog would go to the turnstile, which would sustain it.
+//
+// A congested count lock cannot admit callers much faster than the turnstile, and those that try make the
+// releases of others time out. Only the call's own short holds then keep it out, and not for long.
 func (w Waiter) UntilOrdered() time.Duration {
-	turnstileDelay := time.Duration(w.Ahead-w.Slots) * w.turnTime()
+	hold, turnstileDelay := cmp.Or(w.Hold, w.LineHold), time.Duration(w.Ahead-w.Slots)*w.turnTime()
+	if w.Congested {
+		hold, turnstileDelay = w.Hold, 0
+	}
 	switch {
 	case !w.StoresKeepOrder:
 		return never
 	case !w.UsesTurnstile(), w.wouldMissTurns():
 		return 0
-	case w.Hold == 0: // the holds are unknown, and the waiters ahead would take this long in any case
+	case hold == 0: // the holds are unknown, and the waiters ahead would take this long in any case
 		return turnstileDelay - w.Active
-	case w.Hold >= time.Duration(w.Slots)*w.turnTime()+entryRoundTrips*w.RoundTrip:
+	case hold >= time.Duration(w.Slots)*w.turnTime()+entryRoundTrips*w.RoundTrip:
 		return 0
 	}
-	return slotWait + 4*(w.Hold+turnstileDelay) - w.Active
+	return slotWait + 4*(hold+turnstileDelay) - w.Active
 }
 
 // wouldMissTurns reports whether the call gets no notifications, and the queue of each slot is too long to

@@ -28,6 +28,11 @@ func TestWaitersAreOrderedUnlessSlotsWouldStayEmpty(t *testing.T) {
 		"nested caller":                          {hold: ms, edit: func(w *Waiter) { w.Nested = true }, want: 0},
 		"short queue without notifications":      {edit: func(w *Waiter) { w.MissesNotifications = true }, want: 6 * ms},
 		"long queue":                             {edit: func(w *Waiter) { w.Ahead = 2004 }, want: 6 * time.Second},
+		"short holds of other calls":             {edit: func(w *Waiter) { w.LineHold = 15 * ms }, want: 1084 * ms},
+		"own holds count before those of others": {hold: 16 * ms, edit: func(w *Waiter) { w.LineHold = ms }, want: 0},
+		"congestion and unknown holds":           {edit: func(w *Waiter) { w.Congested = true }, want: 0},
+		"congestion and short holds":             {hold: 15 * ms, edit: func(w *Waiter) { w.Congested = true }, want: 1060 * ms},
+		"congestion and short holds of others":   {edit: func(w *Waiter) { w.Congested, w.LineHold = true, ms }, want: 0},
 		"long queue without notifications": {want: 0, edit: func(w *Waiter) {
 			w.Ahead = 2004
 			w.MissesNotifications = true
