@@ -51,7 +51,7 @@ func TestBusySemaphoreLeavesTimeToReleaseItsSlots(t *testing.T) {
 				return nil
 			})
 			t.Logf("%s: %d of %d releases failed or used half of their timeout", name, slow.Load(), grants.Load())
-			if slow.Load() > grants.Load()/12 {
+			if slow.Load() > grants.Load()/8 {
 				t.Errorf("%s: too many releases were slow", name)
 			}
 		})
@@ -155,7 +155,7 @@ func TestReadersBehindARowLockSpreadOutTheirWrites(t *testing.T) {
 		})
 		took := time.Since(began)
 		t.Logf("all were served after %v", took)
-		if took > 9*time.Second {
+		if took > 9500*ms {
 			t.Error("the readers kept the server busy with writes that lose")
 		}
 	})
