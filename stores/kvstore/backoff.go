@@ -20,9 +20,9 @@ const (
 	shareTurns   = 32
 	sharePower   = 6
 
-	// After a conflict, a write pauses for at most this long, depending on whether it changes the record or a lock.
-	longestRecordPause = 100 * time.Millisecond
-	longestLockPause   = 500 * time.Millisecond
+	// After a conflict, a write pauses for at most this long, depending on whether it changes a vote.
+	longestVotePause  = 100 * time.Millisecond
+	longestQueuePause = 500 * time.Millisecond
 	// A waiter that loses a conflict yields for at most this long, which may exceed its call's timeout.
 	longestYield = 3 * time.Second
 	// A waiter's pause grows by this factor with each conflict, up to this many writes for each waiter.
@@ -63,9 +63,9 @@ func (b *backoff) note(now time.Time, k kind, err error) {
 func conflictPause(before, after *lock, n int, took time.Duration) time.Duration {
 	if changesVotes(&before.state, &after.state) {
 		others := max(before.votes(), after.votes(), 1) - 1
-		return min(time.Duration(min(n, others))*took, longestLockPause)
+		return min(time.Duration(min(n, others))*took, longestVotePause)
 	}
-	return min(queuePause(before, n, took), longestLockPause)
+	return min(queuePause(before, n, took), longestQueuePause)
 }
 
 func queuePause(l *lock, n int, took time.Duration) time.Duration {

@@ -22,8 +22,6 @@ type batch struct {
 	jobs  []*job // that have no result yet
 	lost  int    // conflicts with the writes of other clients
 	began time.Time
-
-	lostWrites [2]time.Duration // how long the latest writes took whose condition failed
 }
 
 // runBatch gives each job's call a decision that stands, or else an error.
@@ -79,12 +77,23 @@ func (b *batch) update(ctx context.Context) (err error) {
 		}
 		if !done && err == nil {
 			// Either measurement alone can be far too high, for example if it includes a new connection.
-			needed := min(time.Since(began), time.Duration(b.latency.Load()))
-			b.dropLate(func(j *job) bool { return j.ctx.Err() != nil || j.hasLessThan(needed) })
+			b.dropLate(min(time.Since(began), time.Duration(b.latency.Load())))
 			err = ctx.Err()
 		}
 	}
 	return err
+}
+
+// dropLate fails the calls that were canceled, or have less time left than the next request needs.
+func (b *batch) dropLate(needed time.Duration) {
+	b.jobs = slices.DeleteFunc(b.jobs, func(j *job) bool {
+		err := j.ctx.Err()
+		if deadline, ok := j.ctx.Deadline(); err == nil && ok && time.Until(deadline) < needed {
+			err = fmt.Errorf("too little time is left for another request: %w", context.DeadlineExceeded)
+		}
+		b.reject(j, err)
+		return err != nil
+	})
 }
 
 // try decides once and writes at most one item. Unless the decisions stand, next is the snapshot
@@ -108,9 +117,6 @@ func (b *batch) try(ctx context.Context, snap *snapshot) (next *snapshot, done b
 			return nil, false, nil
 		}
 		b.dismissWaiters(&snap.entry.lock)
-		return snap, false, nil
-	case slices.ContainsFunc(b.jobs, b.wouldBeInterrupted):
-		b.dropLate(b.wouldBeInterrupted)
 		return snap, false, nil
 	}
 	return b.putLock(ctx, snap, l)
@@ -199,7 +205,7 @@ func (b *batch) putRecord(ctx context.Context, v *view, rec *record) (bool, erro
 	}
 	if version == "" {
 		b.lost++
-		return false, pause(ctx, min(time.Duration(b.lost-1)*b.config.Clock.Now().Sub(began), longestRecordPause))
+		return false, pause(ctx, min(time.Duration(b.lost-1)*b.config.Clock.Now().Sub(began), longestVotePause))
 	}
 	b.latest.Store(&view{*rec, version, v.status, v.sent, v.received})
 	if v.intact() && rec.state.Step > v.record.state.Step {
@@ -243,7 +249,6 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		b.remember(e)
 	}
 	if version == "" {
-		b.lostWrites = [2]time.Duration{b.lostWrites[1], took}
 		if snap.guessed { // a wrong guess is not a lost race
 			return next, false, nil
 		}

@@ -139,24 +139,3 @@ func TestCongestionOfAReleaseEndsWhileCallsKeepArriving(t *testing.T) {
 		}
 	})
 }
-
-//suite:test heavy
-func TestReadersBehindARowLockSpreadOutTheirWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := &rowLocked{Driver: initialized(t), each: 3 * ms}
-		all, began := clientsOf(t, server, 64), time.Now()
-		together(t, len(all), func(i int) error {
-			lease, err := all[i].Acquire(t.Context(), "k", quorum.Shared(), quorum.Wait(time.Minute))
-			if err == nil {
-				time.Sleep(100 * ms)
-				_ = lease.Release(t.Context()) // some time out, because so many readers exceed the store's limit
-			}
-			return err
-		})
-		took := time.Since(began)
-		t.Logf("all were served after %v", took)
-		if took > 9500*ms {
-			t.Error("the readers kept the server busy with writes that lose")
-		}
-	})
-}

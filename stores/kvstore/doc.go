@@ -42,9 +42,6 @@
 // successful read limits each pause to the usual time of eight writes for the waiter and for each cached
 // queue entry.
 //
-// The holders of a shared lock pause for up to 500 ms after a conflict. An acquisition that has lost twice
-// fails without a third write if both took longer than the time that it has left, so it needs no rollback.
-//
 // # Stored data
 //
 // The driver holds the store's record, the position of the cleanup, one item for each lock and one
