@@ -12,8 +12,8 @@ import (
 // semaphore writes its count lock twice, so the semaphore must then slow down, or its releases time out.
 
 const (
-	// A lock is congested once a write that is still losing has used the nth part of its timeout. Ordinary
-	// conflicts are briefer, and a longer limit would be reached only after the clients have piled up.
+	// A lock is congested if a write loses after the nth part of its timeout. On a distant server, that is any
+	// conflict. A longer limit would be reached only after the clients have piled up.
 	congestionDivisor = 32
 	// It stays so for this long, because a caller that has waited in order has not written for seconds. Its own
 	// acquisition is no guide either, since a client whose release has just won usually wins again.

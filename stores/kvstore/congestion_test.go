@@ -139,3 +139,36 @@ func TestCongestionOfAReleaseEndsWhileCallsKeepArriving(t *testing.T) {
 		}
 	})
 }
+
+func TestConflictsOfAnExclusiveLockAreNotCongestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, d := losingClient(t)
+		r := readLock("k")
+		r.Mode, d.losses = quorum.ModeExclusive, []time.Duration{40 * ms, 40 * ms}
+		_, err := store.Acquire(t.Context(), r)
+		check(t, err)
+		if n := store.CongestionRecords(); n > 0 {
+			t.Errorf("the store remembers %d congested keys, want none", n)
+		}
+	})
+}
+
+func TestStoreForgetsKeysThatAreNoLongerCongested(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, d := losingClient(t)
+		congest := func(key string) {
+			d.losses = []time.Duration{40 * ms, 40 * ms}
+			_, err := store.Acquire(t.Context(), readLock(key))
+			check(t, err)
+		}
+		for i := range kvstore.MaxCached + 1 {
+			congest(fmt.Sprint(i))
+		}
+		if n := store.CongestionRecords(); n >= kvstore.MaxCached {
+			t.Errorf("the store remembers %d congested keys, want only the recent ones", n)
+		}
+		if recent := fmt.Sprint(kvstore.MaxCached - 1); !reportsCongestion(t, store, recent) {
+			t.Error("the store has forgotten a key that is still congested")
+		}
+	})
+}

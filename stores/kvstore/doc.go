@@ -42,6 +42,9 @@
 // successful read limits each pause to the usual time of eight writes for the waiter and for each cached
 // queue entry.
 //
+// If a write to a shared lock loses a conflict after 1/32 of its timeout, the client regards that lock as
+// congested for 10 s. If it is a semaphore's count lock, fewer of the client's calls then bypass the turnstile.
+//
 // # Stored data
 //
 // The driver holds the store's record, the position of the cleanup, one item for each lock and one

@@ -33,3 +33,13 @@ func (s *Store) Peek(ctx context.Context, key string, others ...string) error {
 	_, err := s.peek(ctx, s.driver.(costlyReader), key, polls, 0)
 	return err
 }
+
+// MaxCached is the size at which a store prunes its records of keys.
+const MaxCached = maxCached
+
+// CongestionRecords returns the number of keys whose congestion the store remembers.
+func (s *Store) CongestionRecords() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.congestion)
+}

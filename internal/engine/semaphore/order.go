@@ -33,7 +33,7 @@ type Waiter struct {
 	RoundTrip time.Duration // of the count lock's acquisition
 	Hold      time.Duration // the mean hold of the call's Slots value, or 0 if it is unknown
 	LineHold  time.Duration // the same for other calls of its Locker
-	Congested bool          // the writes of different clients to the count lock keep conflicting
+	Congested bool          // conflicts with other clients have recently delayed a write to the count lock
 	Nested    bool          // the caller already holds a slot
 
 	StoresKeepOrder     bool // they notify a waiter, and free the turnstile of a crashed one soon
