@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// Congestion lets a store tell the sender of an acquisition that conflicts with other clients have
-// recently delayed a write to the key. It is only advice. The zero value is ready to use.
+// Congestion lets a store tell the sender of an acquisition that the client's writes to the key have
+// recently conflicted with those of others. It is only advice. The zero value is ready to use.
 type Congestion struct{ reported atomic.Bool }
 
 // IsReported reports whether a store has called [ReportCongestion].

@@ -18,15 +18,14 @@ import (
 // each reading follows the start of every call. The package comment explains why the steps are safe.
 type batch struct {
 	*Store
-	key   string
-	jobs  []*job // that have no result yet
-	lost  int    // conflicts with the writes of other clients
-	began time.Time
+	key  string
+	jobs []*job // that have no result yet
+	lost int    // conflicts with the writes of other clients
 }
 
 // runBatch gives each job's call a decision that stands, or else an error.
 func (s *Store) runBatch(ctx context.Context, jobs []*job) error {
-	b, run := &batch{Store: s, key: jobs[0].group.key, jobs: slices.Clone(jobs), began: time.Now()}, (*batch).view
+	b, run := &batch{Store: s, key: jobs[0].group.key, jobs: slices.Clone(jobs)}, (*batch).view
 	if jobs[0].group.write {
 		run = (*batch).update
 	}

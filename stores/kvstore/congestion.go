@@ -8,26 +8,17 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// This file finds the shared locks that are written faster than their clients can take turns. Each caller of a
-// semaphore writes its count lock twice, so the semaphore must then slow down, or its releases time out.
+// This file finds the shared locks to which several clients write at the same time. Each caller of a semaphore
+// writes its count lock twice, so the semaphore must then admit them in order, or its releases time out.
 
-const (
-	// A lock is congested if a write loses after the nth part of its timeout. On a distant server, that is any
-	// conflict. A longer limit would be reached only after the clients have piled up.
-	congestionDivisor = 32
-	// It stays so for this long, because a caller that has waited in order has not written for seconds. Its own
-	// acquisition is no guide either, since a client whose release has just won usually wins again.
-	congestionMemory = 10 * time.Second
-)
+// congestionMemory is how long a lock counts as congested after a conflict. A caller that has waited in order has
+// not written for seconds. Its own acquisition is no guide either, since a client whose release has just won usually
+// wins again. Even a brief conflict counts, because the order itself keeps conflicts brief.
+const congestionMemory = 10 * time.Second
 
-// noteConflict records congestion if the batch, which has just lost a conflict, has been running for too long.
+// noteConflict records that the batch has lost a conflict, if it concerns a shared lock.
 func (b *batch) noteConflict() {
-	running := time.Since(b.began)
-	isDelayedReader := func(j *job) bool {
-		r := &j.call.request
-		return r.Mode == quorum.ModeShared && running >= r.Limit/congestionDivisor
-	}
-	if !slices.ContainsFunc(b.jobs, isDelayedReader) {
+	if !slices.ContainsFunc(b.jobs, func(j *job) bool { return j.call.request.Mode == quorum.ModeShared }) {
 		return
 	}
 	b.mu.Lock()

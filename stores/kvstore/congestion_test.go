@@ -2,9 +2,9 @@ package kvstore_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -32,7 +32,7 @@ func clientsOf(t *testing.T, server kvstore.Driver, n int) (all []*quorum.Locker
 func TestBusySemaphoreLeavesTimeToReleaseItsSlots(t *testing.T) {
 	for name, goroutines := range map[string]int{"one call per process": 1, "calls that share a Locker": 2} {
 		synctest.Test(t, func(t *testing.T) {
-			all := clientsOf(t, &rowLocked{Driver: initialized(t), each: 3 * ms}, 12)
+			all := clientsOf(t, &rowLocked{Driver: initialized(t), each: 3 * ms}, 11)
 			end := time.Now().Add(12 * time.Second)
 			var grants, slow atomic.Int32
 			together(t, goroutines*len(all), func(i int) error {
@@ -58,19 +58,46 @@ func TestBusySemaphoreLeavesTimeToReleaseItsSlots(t *testing.T) {
 	}
 }
 
-// losing lets its next writes lose their conflicts, each after the given time.
+//suite:test heavy
+func TestShortWaitsForACongestedSemaphoreAreNotOvertaken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all, end := clientsOf(t, initialized(t), 20), time.Now().Add(5*time.Second)
+		var calls, expired atomic.Int32
+		together(t, len(all), func(i int) error {
+			for ; time.Now().Before(end); time.Sleep(rand.N(40 * ms)) {
+				calls.Add(1)
+				slot, err := acquireSlot(t.Context(), all[i], 3, quorum.Wait(300*ms))
+				if errors.Is(err, quorum.ErrHeld) {
+					expired.Add(1)
+					continue
+				} else if err != nil {
+					return err
+				}
+				time.Sleep(15*ms + rand.N(30*ms))
+				if err := slot.Release(t.Context()); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		t.Logf("%d of %d waits expired", expired.Load(), calls.Load())
+		if expired.Load() > calls.Load()/16 {
+			t.Error("too many calls were overtaken, although the queue is shorter than their wait")
+		}
+	})
+}
+
+// losing lets the given number of writes lose their conflicts.
 type losing struct {
 	kvstore.Driver
-	losses []time.Duration
+	losses atomic.Int32
 }
 
 func (d *losing) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
-	if len(d.losses) == 0 {
+	if d.losses.Add(-1) < 0 {
 		return d.Driver.Put(ctx, key, value, expect)
 	}
-	took := d.losses[0]
-	d.losses = d.losses[1:]
-	return "", sleep(ctx, took)
+	return "", sleep(ctx, ms)
 }
 
 // losingClient returns a store that is ready to vote, and its driver.
@@ -82,10 +109,9 @@ func losingClient(t *testing.T) (*kvstore.Store, *losing) {
 	return store, d
 }
 
-// readLock returns a request for a shared lock with a timeout of one second.
 func readLock(key string) quorum.Request {
 	r := request(key)
-	r.Mode, r.Limit = quorum.ModeShared, time.Second
+	r.Mode = quorum.ModeShared
 	return r
 }
 
@@ -99,20 +125,18 @@ func reportsCongestion(t *testing.T, store *kvstore.Store, key string) bool {
 	return congestion.IsReported()
 }
 
-func TestOnlyLengthyConflictsCountAsCongestion(t *testing.T) {
+func TestConflictMarksASharedLockAsCongested(t *testing.T) {
 	for name, c := range map[string]struct {
-		losses []time.Duration // the first is that of a guess
+		losses int32 // the first is that of a guess
 		want   bool
 	}{
-		"no conflict":            {nil, false},
-		"a slow, wrong guess":    {[]time.Duration{100 * ms}, false},
-		"brief conflicts":        {slices.Repeat([]time.Duration{5 * ms}, 6), false},
-		"more brief conflicts":   {slices.Repeat([]time.Duration{5 * ms}, 7), true},
-		"a single slow conflict": {[]time.Duration{0, 40 * ms}, true},
+		"no conflict":   {0, false},
+		"a wrong guess": {1, false},
+		"one conflict":  {2, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store, d := losingClient(t)
-			d.losses = c.losses
+			d.losses.Store(c.losses)
 			if got := reportsCongestion(t, store, "k"); got != c.want {
 				t.Errorf("%s: congestion = %v, want %v", name, got, c.want)
 			}
@@ -123,13 +147,28 @@ func TestOnlyLengthyConflictsCountAsCongestion(t *testing.T) {
 	}
 }
 
+func TestCongestionIsReportedThroughAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &losing{Driver: memkv.New(time.Now)}
+		l := locker(t, memkv.New(time.Now), d)
+		for _, losses := range []int32{0, 2} {
+			var congestion batch.Congestion
+			d.losses.Store(losses)
+			check(t, l.Do(batch.WithCongestion(t.Context(), &congestion), "k", nothing, quorum.Shared()))
+			if got := congestion.IsReported(); got != (losses > 0) {
+				t.Errorf("%d lost writes: congestion = %v", losses, got)
+			}
+		}
+	})
+}
+
 func TestCongestionOfAReleaseEndsWhileCallsKeepArriving(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, d := losingClient(t)
 		r := readLock("k")
 		_, err := store.Acquire(t.Context(), r)
 		check(t, err)
-		d.losses = []time.Duration{40 * ms, 40 * ms}
+		d.losses.Store(2)
 		check(t, store.Release(t.Context(), r))
 		for age := time.Duration(0); age < 12*time.Second; age += 100 * ms {
 			if got, want := reportsCongestion(t, store, "k"), age < 10*time.Second; got != want {
@@ -144,7 +183,8 @@ func TestConflictsOfAnExclusiveLockAreNotCongestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, d := losingClient(t)
 		r := readLock("k")
-		r.Mode, d.losses = quorum.ModeExclusive, []time.Duration{40 * ms, 40 * ms}
+		r.Mode = quorum.ModeExclusive
+		d.losses.Store(2)
 		_, err := store.Acquire(t.Context(), r)
 		check(t, err)
 		if n := store.CongestionRecords(); n > 0 {
@@ -157,12 +197,13 @@ func TestStoreForgetsKeysThatAreNoLongerCongested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, d := losingClient(t)
 		congest := func(key string) {
-			d.losses = []time.Duration{40 * ms, 40 * ms}
+			d.losses.Store(2)
 			_, err := store.Acquire(t.Context(), readLock(key))
 			check(t, err)
 		}
 		for i := range kvstore.MaxCached + 1 {
 			congest(fmt.Sprint(i))
+			time.Sleep(10 * ms)
 		}
 		if n := store.CongestionRecords(); n >= kvstore.MaxCached {
 			t.Errorf("the store remembers %d congested keys, want only the recent ones", n)

@@ -42,8 +42,8 @@
 // successful read limits each pause to the usual time of eight writes for the waiter and for each cached
 // queue entry.
 //
-// If a write to a shared lock loses a conflict after 1/32 of its timeout, the client regards that lock as
-// congested for 10 s. If it is a semaphore's count lock, fewer of the client's calls then bypass the turnstile.
+// After a write to a shared lock has lost a conflict, the store reports that lock as congested for 10 s. A
+// semaphore whose count lock is congested makes more of its callers wait in order, if its stores can keep an order.
 //
 // # Stored data
 //

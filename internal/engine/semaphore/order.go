@@ -33,7 +33,7 @@ type Waiter struct {
 	RoundTrip time.Duration // of the count lock's acquisition
 	Hold      time.Duration // the mean hold of the call's Slots value, or 0 if it is unknown
 	LineHold  time.Duration // the same for other calls of its Locker
-	Congested bool          // conflicts with other clients have recently delayed a write to the count lock
+	Congested bool          // this client's writes to the count lock have recently conflicted with those of others
 	Nested    bool          // the caller already holds a slot
 
 	StoresKeepOrder     bool // they notify a waiter, and free the turnstile of a crashed one soon
@@ -87,9 +87,10 @@ func (w Waiter) wouldMissTurns() bool {
 }
 
 // turnTime estimates how long the turnstile takes for each caller. That is about twice as long on an
-// SQL store, where the requests for the slots share a connection.
+// SQL store, where the requests for the slots share a connection. Conflicts inflate RoundTrip, so the
+// estimate is not doubled under congestion.
 func (w Waiter) turnTime() time.Duration {
-	if w.CommitsToDisk {
+	if w.CommitsToDisk && !w.Congested {
 		return 2 * turnRoundTrips * w.RoundTrip
 	}
 	return turnRoundTrips * w.RoundTrip

@@ -32,6 +32,7 @@ func TestWaitersAreOrderedUnlessSlotsWouldStayEmpty(t *testing.T) {
 		"own holds count before those of others": {hold: 16 * ms, edit: func(w *Waiter) { w.LineHold = ms }, want: 0},
 		"congestion and unknown holds":           {edit: func(w *Waiter) { w.Congested = true }, want: 0},
 		"congestion and short holds":             {hold: 15 * ms, edit: func(w *Waiter) { w.Congested = true }, want: 1060 * ms},
+		"congestion on an SQL store":             {hold: 16 * ms, edit: func(w *Waiter) { w.Congested, w.CommitsToDisk = true, true }, want: 0},
 		"congestion and short holds of others":   {edit: func(w *Waiter) { w.Congested, w.LineHold = true, ms }, want: 0},
 		"long queue without notifications": {want: 0, edit: func(w *Waiter) {
 			w.Ahead = 2004
