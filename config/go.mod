@@ -4,6 +4,6 @@ go 1.26.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.2.4
-	github.com/quorumlock/quorum v0.0.0-20270104180811-4cd43928d0d1
+	github.com/quorumlock/quorum v0.0.0-20270104202424-a233fd782ffb
 	go.yaml.in/yaml/v3 v3.0.3
 )

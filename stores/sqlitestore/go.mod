@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270104180811-4cd43928d0d1
+	github.com/quorumlock/quorum v0.0.0-20270104202424-a233fd782ffb
 	modernc.org/sqlite v1.62.0
 )
 
