@@ -158,8 +158,8 @@ func (c condition) run(t *testing.T, b backend) {
 	switch {
 	case c.load != nil: // a slow server is saturated by fewer requests, which saves CPU time
 		b = b.withLatency(50 * ms)
-	case c.outage == 0:
-		calls, tolerated = 40, 14
+	case c.outage == 0: // a call of four requests fails 19% of the time, so a small sample can exceed 35% by chance
+		calls, tolerated = 160, 56
 	}
 	var faulty atomic.Bool
 	var mu sync.Mutex
