@@ -17,22 +17,11 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
-// clientsOf returns Lockers that have each used the server once, with a round trip of about 1 ms.
-func clientsOf(t *testing.T, server kvstore.Driver, n int) (all []*quorum.Locker) {
-	for range n {
-		own := ms*7/8 + rand.N(ms/4)
-		l := process(t, pooledPipeline{newPool(server, own, own, 0)}, kvstore.Config{})
-		check(t, l.Do(t.Context(), "first", nothing))
-		all = append(all, l)
-	}
-	return all
-}
-
 //suite:test heavy
 func TestBusySemaphoreLeavesTimeToReleaseItsSlots(t *testing.T) {
 	for name, goroutines := range map[string]int{"one call per process": 1, "calls that share a Locker": 2} {
 		synctest.Test(t, func(t *testing.T) {
-			all := clientsOf(t, &rowLocked{Driver: initialized(t), each: 3 * ms}, 11)
+			all := remoteClients(t, &rowLocked{Driver: initialized(t), each: 3 * ms}, 11, ms, true)
 			end := time.Now().Add(12 * time.Second)
 			var grants, slow atomic.Int32
 			together(t, goroutines*len(all), func(i int) error {
@@ -61,7 +50,7 @@ func TestBusySemaphoreLeavesTimeToReleaseItsSlots(t *testing.T) {
 //suite:test heavy
 func TestShortWaitsForACongestedSemaphoreAreNotOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all, end := clientsOf(t, initialized(t), 20), time.Now().Add(5*time.Second)
+		all, end := remoteClients(t, initialized(t), 20, ms, true), time.Now().Add(5*time.Second)
 		var calls, expired atomic.Int32
 		together(t, len(all), func(i int) error {
 			for ; time.Now().Before(end); time.Sleep(rand.N(40 * ms)) {

@@ -16,8 +16,7 @@ import (
 )
 
 // remoteClients returns Lockers with separate connections to one server, each with a slightly different round trip.
-func remoteClients(t *testing.T, n int, rtt time.Duration, pipeline bool) (all []*quorum.Locker) {
-	server := initialized(t)
+func remoteClients(t *testing.T, server kvstore.Driver, n int, rtt time.Duration, pipeline bool) (all []*quorum.Locker) {
 	for range n {
 		own := rtt*7/8 + rand.N(rtt/4)
 		pool := newPool(server, own, own, 0)
@@ -37,7 +36,7 @@ func briefWork(ctx context.Context, _ *quorum.Lease) error { return sleep(ctx, 2
 func TestSimultaneousWaitersSeeNoOutage(t *testing.T) {
 	for _, pipeline := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			all, began := remoteClients(t, 12, 20*ms, pipeline), time.Now()
+			all, began := remoteClients(t, initialized(t), 12, 20*ms, pipeline), time.Now()
 			for range 10 {
 				together(t, len(all), func(i int) error { return all[i].Do(t.Context(), "job", briefWork, quorum.FailOnOutage()) })
 			}
@@ -49,7 +48,7 @@ func TestSimultaneousWaitersSeeNoOutage(t *testing.T) {
 func TestShortWaitForAContendedLockEndsWithErrHeld(t *testing.T) {
 	for clients, rtt := range map[int]time.Duration{16: 5 * ms, 4: 20 * ms} {
 		synctest.Test(t, func(t *testing.T) {
-			all, end := remoteClients(t, clients, rtt, true), time.Now().Add(8*time.Second)
+			all, end := remoteClients(t, initialized(t), clients, rtt, true), time.Now().Add(8*time.Second)
 			var granted, held atomic.Int32
 			together(t, clients, func(i int) error {
 				for time.Now().Before(end) {
