@@ -16,6 +16,8 @@ import (
 // wins again. Even a brief conflict counts, because the order itself keeps conflicts brief.
 const congestionMemory = 10 * time.Second
 
+func isRecentConflict(at time.Time) bool { return time.Since(at) < congestionMemory }
+
 // noteConflict records that the batch has lost a conflict, if it concerns a shared lock.
 func (b *batch) noteConflict() {
 	if !slices.ContainsFunc(b.jobs, func(j *job) bool { return j.call.request.Mode == quorum.ModeShared }) {
@@ -24,7 +26,7 @@ func (b *batch) noteConflict() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.congestion) >= maxCached {
-		maps.DeleteFunc(b.congestion, func(_ string, noted time.Time) bool { return time.Since(noted) >= congestionMemory })
+		maps.DeleteFunc(b.congestion, func(_ string, at time.Time) bool { return !isRecentConflict(at) })
 	}
 	b.congestion[b.key] = time.Now()
 }
@@ -32,6 +34,6 @@ func (b *batch) noteConflict() {
 func (s *Store) isCongested(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	noted, ok := s.congestion[key]
-	return ok && time.Since(noted) < congestionMemory
+	at, ok := s.congestion[key]
+	return ok && isRecentConflict(at)
 }
