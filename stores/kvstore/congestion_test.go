@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -72,6 +73,35 @@ func TestShortWaitsForACongestedSemaphoreAreNotOvertaken(t *testing.T) {
 		t.Logf("%d of %d waits expired", expired.Load(), calls.Load())
 		if expired.Load() > calls.Load()/16 {
 			t.Error("too many calls were overtaken, although the queue is shorter than their wait")
+		}
+	})
+}
+
+//suite:test heavy
+func TestCongestedSemaphoreClearsABacklogWhileCallsKeepArriving(t *testing.T) {
+	const roundTrip, backlog, interval, arrivals = 2 * ms, 60, 11 * ms, 1000
+	synctest.Test(t, func(t *testing.T) {
+		server := initialized(t)
+		var all [2]*quorum.Locker
+		for i := range all {
+			all[i], _ = sqlClient(t, server, roundTrip+time.Duration(i)*roundTrip/20)
+		}
+		waits := make([]time.Duration, backlog+arrivals)
+		together(t, len(waits), func(i int) error {
+			time.Sleep(time.Duration(max(i-backlog, 0))*interval + rand.N(interval))
+			began := time.Now()
+			slot, err := acquireSlot(t.Context(), all[rand.N(len(all))], 16, quorum.Wait(time.Minute))
+			if err != nil {
+				return err
+			}
+			waits[i] = time.Since(began)
+			time.Sleep(50 * ms)
+			return slot.Release(t.Context())
+		})
+		last := slices.Sorted(slices.Values(waits[len(waits)-100:]))
+		t.Logf("the last calls waited %v", last[len(last)/2])
+		if last[len(last)/2] > backlog*interval/2 {
+			t.Error("the backlog remains, although most slots are free")
 		}
 	})
 }
