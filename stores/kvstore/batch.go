@@ -235,7 +235,7 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		}
 		return nil, false, err
 	}
-	e := &entry{*l, version}
+	e := &entry{lock: *l, version: version}
 	if item.Version != version || version == "" {
 		if e, err = b.parseLock(l.key, item); err != nil {
 			return nil, false, err
@@ -248,11 +248,11 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		b.remember(e)
 	}
 	if version == "" {
+		b.noteConflict(snap, took)
 		if snap.guessed { // a wrong guess is not a lost race
 			return next, false, nil
 		}
 		b.lost++
-		b.noteConflict()
 		limit := conflictPause(&snap.entry.lock, l, b.lost, took)
 		if !changesVotes(&snap.entry.lock.state, &l.state) {
 			b.dismissReleases(limit)

@@ -18,9 +18,16 @@ const congestionMemory = 10 * time.Second
 
 func isRecentConflict(at time.Time) bool { return time.Since(at) < congestionMemory }
 
-// noteConflict records that the batch has lost a conflict, if it concerns a shared lock.
-func (b *batch) noteConflict() {
-	if !slices.ContainsFunc(b.jobs, func(j *job) bool { return j.call.request.Mode == quorum.ModeShared }) {
+// currentWrites is the age, in writes, up to which a wrong guess about an entry counts as a conflict. A client
+// that writes without pause loses nothing but such guesses, while it makes the others time out.
+const currentWrites = 4
+
+// noteConflict records that a write to a shared lock was decided on snap, took the given time, and lost a conflict.
+// It ignores other locks, and guesses that were merely outdated.
+func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
+	outdated := snap.guessed && time.Since(snap.entry.seen) > currentWrites*took
+	shared := slices.ContainsFunc(b.jobs, func(j *job) bool { return j.call.request.Mode == quorum.ModeShared })
+	if outdated || !shared {
 		return
 	}
 	b.mu.Lock()

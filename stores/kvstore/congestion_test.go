@@ -166,6 +166,23 @@ func TestConflictMarksASharedLockAsCongested(t *testing.T) {
 	}
 }
 
+// A client that writes without pause wins every repeated attempt, while the others time out.
+func TestWrongGuessAboutACurrentEntryIsCongestion(t *testing.T) {
+	for pause, want := range map[time.Duration]bool{0: true, 2 * ms: true, 50 * ms: false} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &losing{Driver: memkv.New(time.Now)}
+			store := open(t, "a", newPool(d, ms, ms, 0), kvstore.Config{Clock: clock.Go()})
+			initStore(t, store)
+			reportsCongestion(t, store, "k")
+			time.Sleep(pause)
+			d.losses.Store(1)
+			if got := reportsCongestion(t, store, "k"); got != want {
+				t.Errorf("%v after the last write: congestion = %v, want %v", pause, got, want)
+			}
+		})
+	}
+}
+
 func TestCongestionIsReportedThroughAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &losing{Driver: memkv.New(time.Now)}
