@@ -1,7 +1,6 @@
 package kvstore
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -32,9 +31,7 @@ func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.congestion) >= maxCached {
-		maps.DeleteFunc(b.congestion, func(_ string, at time.Time) bool { return !isRecentConflict(at) })
-	}
+	prune(b.congestion, func(at time.Time) bool { return !isRecentConflict(at) })
 	b.congestion[b.key] = time.Now()
 }
 

@@ -3,7 +3,6 @@ package kvstore
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -81,9 +80,7 @@ func (b *batch) dismissReleases(limit time.Duration) {
 func (b *batch) startYield(before *lock, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.yields) >= maxCached {
-		maps.DeleteFunc(b.yields, func(_ string, y yield) bool { return y.forgotten() })
-	}
+	prune(b.yields, yield.forgotten)
 	y := b.yields[b.key]
 	if y.forgotten() {
 		y.lost = 0
