@@ -42,8 +42,9 @@
 // successful read limits each pause to the usual time of eight writes for the waiter and for each cached
 // queue entry.
 //
-// After a write to a shared lock has lost a conflict, the store reports that lock as congested for 10 s. A
-// semaphore whose count lock is congested makes more of its callers wait in order, if its stores can keep an order.
+// After a write to a shared lock has lost a conflict, the store reports that lock as congested for 10 s. A write
+// that was based on an old cached version does not count. A semaphore whose count lock is congested makes more
+// of its callers wait in order, if its stores can keep an order.
 //
 // # Stored data
 //
