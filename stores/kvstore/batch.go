@@ -235,7 +235,7 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		}
 		return nil, false, err
 	}
-	e := &entry{lock: *l, version: version}
+	e := &entry{lock: *l, version: version, written: time.Now()}
 	if item.Version != version || version == "" {
 		if e, err = b.parseLock(l.key, item); err != nil {
 			return nil, false, err

@@ -17,14 +17,16 @@ const congestionMemory = 10 * time.Second
 
 func isRecentConflict(at time.Time) bool { return time.Since(at) < congestionMemory }
 
-// currentWrites is the age, in writes, up to which a wrong guess about an entry counts as a conflict. A client
-// that writes without pause loses nothing but such guesses, while it makes the others time out.
-const currentWrites = 4
+// recentWrite is how long a write counts as recent, as a multiple of the duration of a write.
+const recentWrite = 4
 
 // noteConflict records that a write to a shared lock was decided on snap, took the given time, and lost a conflict.
-// It ignores other locks, and guesses that were merely outdated.
+//
+// A wrong guess counts only if it was based on this client's own recent write. A client that writes without pause
+// loses nothing else, while it makes the others time out. A guess that was based on a read can be wrong without
+// any other client, because the read may have returned after a later write.
 func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
-	outdated := snap.guessed && time.Since(snap.entry.seen) > currentWrites*took
+	outdated := snap.guessed && time.Since(snap.entry.written) > recentWrite*took
 	shared := slices.ContainsFunc(b.jobs, func(j *job) bool { return j.call.request.Mode == quorum.ModeShared })
 	if outdated || !shared {
 		return

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/test/memkv"
 	"github.com/quorumlock/quorum/stores/kvstore"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 //suite:test heavy
@@ -167,7 +168,7 @@ func TestConflictMarksASharedLockAsCongested(t *testing.T) {
 }
 
 // A client that writes without pause wins every repeated attempt, while the others time out.
-func TestWrongGuessAboutACurrentEntryIsCongestion(t *testing.T) {
+func TestWrongGuessAfterARecentWriteIsCongestion(t *testing.T) {
 	for pause, want := range map[time.Duration]bool{0: true, 2 * ms: true, 50 * ms: false} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &losing{Driver: memkv.New(time.Now)}
@@ -181,6 +182,30 @@ func TestWrongGuessAboutACurrentEntryIsCongestion(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Its concurrent reads can return after a later write, and leave an outdated version in the cache.
+func TestOnlyClientFindsNoCongestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := open(t, "s0", pooledPipeline{newPool(initialized(t), 3*ms, ms, 0)}, kvstore.Config{Clock: clock.Go()})
+		l, _ := storetest.NewProcess(t, []quorum.Store{store})
+		together(t, 8, func(int) error {
+			for range 20 {
+				time.Sleep(rand.N(5 * ms))
+				slot, err := acquireSlot(t.Context(), l, 8)
+				if err != nil {
+					return err
+				}
+				if err := slot.Release(t.Context()); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if n := store.CongestionRecords(); n > 0 {
+			t.Errorf("the store remembers %d congested keys, want none", n)
+		}
+	})
 }
 
 func TestCongestionIsReportedThroughAQuorum(t *testing.T) {

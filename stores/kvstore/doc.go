@@ -43,8 +43,8 @@
 // queue entry.
 //
 // After a write to a shared lock has lost a conflict, the store reports that lock as congested for 10 s. A write
-// that was based on an old cached version does not count. A semaphore whose count lock is congested makes more
-// of its callers wait in order, if its stores can keep an order.
+// that relied on the cache counts only if the client itself had just written the cached version. A semaphore whose
+// count lock is congested makes more of its callers wait in order, if its stores can keep an order.
 //
 // # Stored data
 //
