@@ -3,8 +3,8 @@ package batch
 import "sync/atomic"
 
 // Lead names one of a [Caller]'s keys that a store may acquire on a separate connection, because it believes
-// that key to be free. That saves the round trip of the shared read. If the store is wrong, the read has not
-// been delayed. The zero value has no key yet.
+// that key to be free. That saves the round trip of the shared read. The read of the other keys does not
+// wait for it. The zero value has no key yet.
 type Lead struct{ key atomic.Pointer[string] }
 
 // Claim makes key the lead unless another one is, and reports whether key is the lead.

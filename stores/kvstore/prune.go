@@ -4,7 +4,7 @@ package kvstore
 const pruneSample = 16
 
 // prune deletes some forgotten records if there are at least maxCached. Calling it before each insertion keeps
-// the map's size proportional to its current records. It does not scan them all, because none may be forgotten yet.
+// the map's size proportional to its current records. It does not scan them all, because all may still be current.
 func prune[V any](records map[string]V, forgotten func(V) bool) {
 	if len(records) < maxCached {
 		return
