@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270104231423-c44c04a4ede6
+require github.com/quorumlock/quorum v0.0.0-20270104233406-f769607bad0e
 
 require github.com/go-sql-driver/mysql v1.11.0
 
