@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.21.7
 	github.com/aws/aws-sdk-go-v2/service/dynamodb v1.74.1
 	github.com/aws/smithy-go v1.28.11
-	github.com/quorumlock/quorum v0.0.0-20270104233406-f769607bad0e
+	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/quorumlock/quorum v0.0.0-20270104233406-f769607bad0e
+	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
 	golang.org/x/sync v0.22.0
 )
 
