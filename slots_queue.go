@@ -1,0 +1,139 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/internal/engine/semaphore"
+)
+
+// This file lets a call wait for a slot in the way that package semaphore chooses: in order, or at one slot.
+
+// The turnstile is the lock for which waiters queue to be served in order.
+const (
+	turnstileSuffix = "#queue" + countSuffix // earlier CLIs do not list keys with that ending
+	turnstileTTL    = 2 * time.Second        // short, because all waiters wait that long if the first one crashes
+)
+
+// queue waits for a slot until the call has one or it is time for another pass. It keeps the slot for
+// that pass, because a released slot would go to the next waiter. The loss of the count lock ends the
+// wait, because clients with another count could not see the call.
+func (c *slotCall) queue(ctx context.Context) *failure {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	defer context.AfterFunc(c.count.Context(), stop)() // ends immediately
+	var f *failure
+	switch {
+	case c.timeouts > 0: // a turnstile would expire before slow stores have granted it
+		f = c.gatherWithin(waiting, firstWave, outageSample, c.slots.n > firstWave)
+	case c.waiter().IsOrdered():
+		f = c.waitInOrder(waiting)
+	default:
+		f = c.waitAtOneSlot(waiting)
+	}
+	switch {
+	case c.locker.isClosed() && c.slot == nil:
+		return c.slots.failed(reasonNone, ErrClosed)
+	case f == nil && c.slot == nil && ctx.Err() != nil:
+		return cmp.Or(c.place.Reason(), c.last).endedBy(ctx.Err())
+	}
+	return f
+}
+
+// waitAtOneSlot is gather for one slot, until the next pass. If the call is to wait in order before
+// then, it does so without that pass, which would overtake the waiters ahead.
+func (c *slotCall) waitAtOneSlot(ctx context.Context) *failure {
+	f := c.gatherWithin(ctx, 1, min(semaphore.BriefWait(), c.waiter().UntilOrdered()), false)
+	if stillWaiting := f == nil && c.slot == nil && ctx.Err() == nil; stillWaiting && c.waiter().IsOrdered() {
+		return c.waitInOrder(ctx)
+	}
+	return f
+}
+
+func (c *slotCall) gatherWithin(ctx context.Context, limit int, d time.Duration, briefly bool) *failure {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	return c.gather(ctx, limit, briefly)
+}
+
+// waiter returns the facts that decide whether the call waits in order.
+func (c *slotCall) waiter() semaphore.Waiter {
+	stores, turnstile := c.locker.backend().set.leaves, c.key+turnstileSuffix
+	return semaphore.Waiter{
+		Slots: c.slots.n, Ahead: c.ahead, Active: c.elapsed() - c.countedAt, RoundTrip: c.roundTrip, Nested: c.nested,
+		Hold: c.slots.holds.Mean(), LineHold: c.place.MeanHold(), Congested: c.congested,
+		StoresKeepOrder:     c.storesKeepOrder(),
+		MissesNotifications: slices.ContainsFunc(stores, func(s Store) bool { return missesNotifications(s, turnstile) }),
+		CommitsToDisk:       slices.ContainsFunc(stores, func(s Store) bool { return s.Limits().Cost == 1 }),
+	}
+}
+
+// storesKeepOrder reports whether the stores notify a waiter, and free the turnstile of a crashed one soon.
+func (c *slotCall) storesKeepOrder() bool {
+	b := c.locker.backend()
+	suitable := b.queues && !slices.ContainsFunc(b.set.leaves, stallsTurnstile)
+	fits := len(c.key)+len(turnstileSuffix) <= b.set.Limits().MaxKey && c.settings.drift(turnstileTTL) < turnstileTTL/2
+	return suitable && fits
+}
+
+// stallsTurnstile reports whether a store would keep waiters from noticing a release or a crash soon.
+func stallsTurnstile(s Store) bool {
+	if late, ok := As[lateExpiringStore](s); ok && late.ExpiryDelay() >= turnstileTTL {
+		return true
+	}
+	limits := s.Limits()
+	return !limits.Watches || limits.MinTTL > turnstileTTL
+}
+
+// waitInOrder is gather for all slots, after the earlier waiters have got theirs.
+//
+// Older versions of the library ignore the turnstile, and join the back of a slot's queue about once a second.
+// A call that has found other waiters also rejoins the queues, so that it cannot starve those clients.
+func (c *slotCall) waitInOrder(ctx context.Context) *failure {
+	w := c.waiter()
+	if w.UsesTurnstile() {
+		turnstile, f := c.awaitTurnstile(ctx)
+		if turnstile == nil {
+			return f
+		}
+		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
+	}
+	rejoins := w.UsesTurnstile() && w.FoundWaiters()
+	for {
+		if f := c.gather(ctx, c.slots.n, rejoins); f != nil || c.slot != nil || ctx.Err() != nil {
+			return f
+		}
+		c.reportWaiting(cmp.Or(c.place.Reason(), c.slots.full(nil))) // the leases of a brief stay end before they report
+	}
+}
+
+// awaitTurnstile returns neither a lease nor a failure if ctx is done or the stores prove too slow.
+func (c *slotCall) awaitTurnstile(ctx context.Context) (*Lease, *failure) {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	s := c.step()
+	s.wait, s.expiring, s.callLimit = -1, 0, c.locker.backend().callLimit(s)
+	s.editWaiting = func(e Event) Event { // the holder of the turnstile is only another waiter
+		e.Label, e.Left = "", 0
+		if e.Place > 0 {
+			e.Place++
+		}
+		return e
+	}
+	s.onRejected = func(why *failure) {
+		if why.IsHeld() {
+			why = c.slots.full(nil)
+		} else if why.timedOut() && !s.failOnOutage {
+			stop()
+		}
+		c.place.SetReason(why)
+	}
+	turnstile, f := c.acquire(waiting, c.key+turnstileSuffix, s.limitTTL(max(turnstileTTL, 2*s.callLimit)))
+	if f != nil && (waiting.Err() != nil || f.reason == reasonExpired) {
+		return nil, nil
+	}
+	return turnstile, f
+}
