@@ -95,11 +95,11 @@ func stallsTurnstile(s Store) bool {
 func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 	w := c.waiter()
 	if w.UsesTurnstile() {
-		turnstile, f := c.awaitTurnstile(ctx)
-		if turnstile == nil {
+		turnstile, f := c.awaitTurnstileOrSlot(ctx, w.LastTry())
+		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
+		if turnstile == nil || c.slot != nil {
 			return f
 		}
-		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
 	}
 	rejoins := w.UsesTurnstile() && w.FoundWaiters()
 	for {
@@ -108,6 +108,34 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 		}
 		c.reportWaiting(cmp.Or(c.place.Reason(), c.slots.full(nil))) // the leases of a brief stay end before they report
 	}
+}
+
+// awaitTurnstileOrSlot is like awaitTurnstile, but also probes the slots when only lastTry remains until
+// ctx's deadline. The call keeps its place in the queue unless that gives it a slot.
+func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, lastTry time.Duration) (turnstile *Lease, f *failure) {
+	deadline, limited := ctx.Deadline()
+	if !limited || lastTry == 0 {
+		return c.awaitTurnstile(ctx)
+	}
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	done := make(chan struct{})
+	go func() { // exits before awaitTurnstileOrSlot returns
+		defer close(done)
+		turnstile, f = c.awaitTurnstile(waiting)
+	}()
+	select {
+	case <-done:
+	case <-time.After(time.Until(deadline) - lastTry):
+		_ = c.probe(ctx) // the wait for the turnstile provides the reason of a failure
+	}
+	if c.slot != nil {
+		stop()
+		<-done
+		return turnstile, nil
+	}
+	<-done
+	return turnstile, f
 }
 
 // awaitTurnstile returns neither a lease nor a failure if ctx is done or the stores prove too slow.

@@ -73,10 +73,25 @@ func (w Waiter) UntilOrdered() time.Duration {
 		return 0
 	case hold == 0: // the holds are unknown, and the waiters ahead would take this long in any case
 		return turnstileDelay - w.Active
-	case hold >= time.Duration(w.Slots)*w.turnTime()+entryRoundTrips*w.RoundTrip:
+	case w.turnstileKeepsUp(hold):
 		return 0
 	}
 	return slotWait + 4*(hold+turnstileDelay) - w.Active
+}
+
+// LastTry returns how long before the end of its wait a call that queues for the turnstile tries the slots
+// anyway, or 0 if it does not. Congestion sends calls to the turnstile although their holds are short, so
+// their waits would expire beside empty slots. The try adds no write to the count lock.
+func (w Waiter) LastTry() time.Duration {
+	if hold := cmp.Or(w.Hold, w.LineHold); !w.Congested || hold == 0 || w.turnstileKeepsUp(hold) {
+		return 0
+	}
+	return entryRoundTrips * w.RoundTrip
+}
+
+// turnstileKeepsUp reports whether the turnstile admits callers as fast as such holds free the slots.
+func (w Waiter) turnstileKeepsUp(hold time.Duration) bool {
+	return hold >= time.Duration(w.Slots)*w.turnTime()+entryRoundTrips*w.RoundTrip
 }
 
 // wouldMissTurns reports whether the call gets no notifications, and the queue of each slot is too long to

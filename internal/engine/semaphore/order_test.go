@@ -74,6 +74,25 @@ func TestNewcomerDoesNotOvertakeWaiters(t *testing.T) {
 	}
 }
 
+func TestOnlyCongestedWaitersWithShortHoldsGetALastTry(t *testing.T) {
+	for name, tc := range map[string]struct {
+		congested            bool
+		hold, lineHold, want time.Duration
+	}{
+		"short holds":                            {true, 15 * ms, 0, 4 * ms},
+		"short holds of other calls":             {true, 0, 15 * ms, 4 * ms},
+		"holds that the turnstile keeps up with": {true, 16 * ms, ms, 0},
+		"unknown holds":                          {true, 0, 0, 0},
+		"no congestion":                          {false, 15 * ms, 0, 0},
+	} {
+		w := thirdWaiter()
+		w.Congested, w.Hold, w.LineHold = tc.congested, tc.hold, tc.lineHold
+		if got := w.LastTry(); got != tc.want {
+			t.Errorf("%s: LastTry = %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
 func TestMeanHoldResistsOutliers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		holds []time.Duration
