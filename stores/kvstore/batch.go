@@ -230,6 +230,7 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 	took, waits := b.config.Clock.Now().Sub(began), b.onlyWaits(snap, l)
 	b.noteWrite(version, err)
 	if err != nil {
+		b.forgetLastWrite()
 		if waits && errors.Is(err, context.DeadlineExceeded) {
 			b.startYield(&snap.entry.lock, took)
 		}

@@ -37,6 +37,15 @@ func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
 	b.congestion[b.key] = time.Now()
 }
 
+// forgetLastWrite follows a failed write. That may have been applied, so the next wrong guess proves no congestion.
+func (b *batch) forgetLastWrite() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.cache[b.key]; e != nil {
+		b.cache[b.key] = &entry{lock: e.lock, version: e.version}
+	}
+}
+
 func (s *Store) isCongested(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -250,6 +250,36 @@ func TestOnlyClientFindsNoCongestion(t *testing.T) {
 	})
 }
 
+// unanswered applies the next write, and then fails it.
+type unanswered struct {
+	kvstore.Driver
+	armed atomic.Bool
+}
+
+func (d *unanswered) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
+	version, err := d.Driver.Put(ctx, key, value, expect)
+	if d.armed.Swap(false) {
+		return "", errors.New("connection reset")
+	}
+	return version, err
+}
+
+func TestConflictWithTheClientsOwnFailedWriteIsNotCongestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &unanswered{Driver: memkv.New(time.Now)}
+		store := open(t, "a", newPool(d, ms, ms, 0), kvstore.Config{Clock: clock.Go()})
+		initStore(t, store)
+		reportsCongestion(t, store, "k")
+		d.armed.Store(true)
+		if _, err := store.Acquire(t.Context(), readLock("k")); err == nil {
+			t.Fatal("the write did not fail")
+		}
+		if reportsCongestion(t, store, "k") {
+			t.Error("the store reports congestion, although it is the only client")
+		}
+	})
+}
+
 func TestCongestionIsReportedThroughAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &losing{Driver: memkv.New(time.Now)}
