@@ -3,6 +3,7 @@ package quorum
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -95,9 +96,9 @@ func stallsTurnstile(s Store) bool {
 func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 	w := c.waiter()
 	if w.UsesTurnstile() {
-		turnstile, f := c.awaitTurnstileOrSlot(ctx, w.LastTry())
+		turnstile, f := c.awaitTurnstileOrSlot(ctx, w)
 		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
-		if turnstile == nil || c.slot != nil {
+		if turnstile == nil {
 			return f
 		}
 	}
@@ -110,29 +111,36 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 	}
 }
 
-// awaitTurnstileOrSlot is like awaitTurnstile, but also probes the slots when only lastTry remains until
-// ctx's deadline. The call keeps its place in the queue unless that gives it a slot.
-func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, lastTry time.Duration) (turnstile *Lease, f *failure) {
+// awaitTurnstileOrSlot is like awaitTurnstile, but also tries one slot shortly before ctx's deadline if w
+// allows that. The call keeps its place in the queue unless it gets the slot, and then has no turnstile.
+func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, w semaphore.Waiter) (*Lease, *failure) {
 	deadline, limited := ctx.Deadline()
-	if !limited || lastTry == 0 {
+	lastTry := w.LastTry(time.Until(deadline))
+	if !limited || lastTry <= 0 {
 		return c.awaitTurnstile(ctx)
 	}
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
+	var turnstile *Lease
+	var f *failure
 	done := make(chan struct{})
-	go func() { // exits before awaitTurnstileOrSlot returns
+	go func() { // exits once waiting is done and the request is withdrawn
 		defer close(done)
 		turnstile, f = c.awaitTurnstile(waiting)
 	}()
 	select {
 	case <-done:
 	case <-time.After(time.Until(deadline) - lastTry):
-		_ = c.probe(ctx) // the wait for the turnstile provides the reason of a failure
+		if r := c.probeWave(ctx, []int{rand.N(c.slots.n)})[0]; r.failure == nil { // the turnstile explains a failure
+			c.slot, c.index = r.lease, r.index
+		}
 	}
-	if c.slot != nil {
-		stop()
-		<-done
-		return turnstile, nil
+	if c.slot != nil { // the call does not wait, because a hung store could delay it beyond the deadline
+		go func() { // exits once the request is withdrawn
+			<-done
+			c.discardLater(ctx, turnstile)
+		}()
+		return nil, nil
 	}
 	<-done
 	return turnstile, f

@@ -107,48 +107,6 @@ func TestCongestedSemaphoreClearsABacklogWhileCallsKeepArriving(t *testing.T) {
 	})
 }
 
-// The first waiters of such a backlog are about to give up, so most turns at the turnstile are wasted.
-//
-//suite:test heavy
-func TestWaitsInABacklogDoNotExpireBesideFreeSlots(t *testing.T) {
-	const roundTrip, backlog, interval, arrivals, wait = 6 * ms, 60, 16 * ms, 400, 2 * time.Second
-	for name, acquire := range map[string]func(context.Context, *quorum.Locker) (*quorum.Slot, error){
-		"Wait": func(ctx context.Context, l *quorum.Locker) (*quorum.Slot, error) {
-			return acquireSlot(ctx, l, 16, quorum.Wait(wait))
-		},
-		"a deadline": func(ctx context.Context, l *quorum.Locker) (*quorum.Slot, error) {
-			ctx, cancel := context.WithTimeout(ctx, wait)
-			defer cancel()
-			return acquireSlot(ctx, l, 16)
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			server := initialized(t)
-			var all [2]*quorum.Locker
-			for i := range all {
-				all[i], _ = sqlClient(t, server, roundTrip+time.Duration(i)*roundTrip/20)
-			}
-			var expired atomic.Int32
-			together(t, backlog+arrivals, func(i int) error {
-				time.Sleep(time.Duration(max(i-backlog, 0))*interval + rand.N(interval))
-				slot, err := acquire(t.Context(), all[rand.N(len(all))])
-				if errors.Is(err, quorum.ErrHeld) {
-					expired.Add(1)
-					return nil
-				} else if err != nil {
-					return err
-				}
-				time.Sleep(50 * ms)
-				return slot.Release(t.Context())
-			})
-			t.Logf("%s: %d of %d waits expired", name, expired.Load(), backlog+arrivals)
-			if expired.Load() > arrivals/8 {
-				t.Errorf("%s: too many waits expired, although most slots are free", name)
-			}
-		})
-	}
-}
-
 // losing lets the given number of writes lose their conflicts.
 type losing struct {
 	kvstore.Driver

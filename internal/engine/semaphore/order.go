@@ -79,14 +79,16 @@ func (w Waiter) UntilOrdered() time.Duration {
 	return slotWait + 4*(hold+turnstileDelay) - w.Active
 }
 
-// LastTry returns how long before the end of its wait a call that queues for the turnstile tries the slots
-// anyway, or 0 if it does not. Congestion sends calls to the turnstile although their holds are short, so
-// their waits would expire beside empty slots. The try adds no write to the count lock.
-func (w Waiter) LastTry() time.Duration {
+// LastTry returns how long before the end of its wait a call that queues for the turnstile tries one random
+// slot, or 0 if it does not. Congestion sends calls to the turnstile although their holds are short, so their
+// waits would expire while most slots are free. The try adds no write to the count lock.
+//
+// A single slot is a sample: the try rarely succeeds if free slots are scarce, so it cannot starve the queue.
+func (w Waiter) LastTry(waitLeft time.Duration) time.Duration {
 	if hold := cmp.Or(w.Hold, w.LineHold); !w.Congested || hold == 0 || w.turnstileKeepsUp(hold) {
 		return 0
 	}
-	return entryRoundTrips * w.RoundTrip
+	return min(entryRoundTrips*w.RoundTrip, waitLeft/4) // one slow write can inflate RoundTrip
 }
 
 // turnstileKeepsUp reports whether the turnstile admits callers as fast as such holds free the slots.

@@ -87,7 +87,7 @@ func TestOnlyCongestedWaitersWithShortHoldsGetALastTry(t *testing.T) {
 	} {
 		w := thirdWaiter()
 		w.Congested, w.Hold, w.LineHold = tc.congested, tc.hold, tc.lineHold
-		if got := w.LastTry(); got != tc.want {
+		if got := w.LastTry(time.Second); got != tc.want {
 			t.Errorf("%s: LastTry = %v, want %v", name, got, tc.want)
 		}
 	}
