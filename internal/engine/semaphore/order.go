@@ -85,7 +85,9 @@ func (w Waiter) UntilOrdered() time.Duration {
 //
 // A single slot is a sample: the try rarely succeeds if free slots are scarce, so it cannot starve the queue.
 func (w Waiter) LastTry(waitLeft time.Duration) time.Duration {
-	if hold := cmp.Or(w.Hold, w.LineHold); !w.Congested || hold == 0 || w.turnstileKeepsUp(hold) {
+	hold := cmp.Or(w.Hold, w.LineHold)
+	mostSlotsStayFree := hold > 0 && !w.turnstileKeepsUp(2*hold)
+	if !w.Congested || !mostSlotsStayFree {
 		return 0
 	}
 	return min(entryRoundTrips*w.RoundTrip, waitLeft/4) // one slow write can inflate RoundTrip

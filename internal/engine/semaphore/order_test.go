@@ -79,11 +79,11 @@ func TestOnlyCongestedWaitersWithShortHoldsGetALastTry(t *testing.T) {
 		congested            bool
 		hold, lineHold, want time.Duration
 	}{
-		"short holds":                            {true, 15 * ms, 0, 4 * ms},
-		"short holds of other calls":             {true, 0, 15 * ms, 4 * ms},
-		"holds that the turnstile keeps up with": {true, 16 * ms, ms, 0},
-		"unknown holds":                          {true, 0, 0, 0},
-		"no congestion":                          {false, 15 * ms, 0, 0},
+		"short holds":                       {true, 7 * ms, 0, 4 * ms},
+		"short holds of other calls":        {true, 0, 7 * ms, 4 * ms},
+		"holds that fill half of the slots": {true, 8 * ms, ms, 0},
+		"unknown holds":                     {true, 0, 0, 0},
+		"no congestion":                     {false, 7 * ms, 0, 0},
 	} {
 		w := thirdWaiter()
 		w.Congested, w.Hold, w.LineHold = tc.congested, tc.hold, tc.lineHold
