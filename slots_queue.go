@@ -112,7 +112,7 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 }
 
 // awaitTurnstileOrSlot is like awaitTurnstile, but also tries one slot shortly before ctx's deadline if w
-// allows that. The call keeps its place in the queue unless it gets the slot, and then has no turnstile.
+// allows that. If the call gets the slot, it leaves the queue in the background and returns nil, nil.
 func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, w semaphore.Waiter) (*Lease, *failure) {
 	deadline, limited := ctx.Deadline()
 	lastTry := w.LastTry(time.Until(deadline))
@@ -131,11 +131,12 @@ func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, w semaphore.Waiter)
 	select {
 	case <-done:
 	case <-time.After(time.Until(deadline) - lastTry):
-		if r := c.probeWave(ctx, []int{rand.N(c.slots.n)})[0]; r.failure == nil { // the turnstile explains a failure
+		r := c.probeWave(ctx, []int{rand.N(c.slots.n)})[0]
+		if r.failure == nil { // otherwise the wait for the turnstile supplies the error
 			c.slot, c.index = r.lease, r.index
 		}
 	}
-	if c.slot != nil { // the call does not wait, because a hung store could delay it beyond the deadline
+	if c.slot != nil { // a hung store could delay the withdrawal beyond the deadline, so the call does not wait for it
 		go func() { // exits once the request is withdrawn
 			<-done
 			c.discardLater(ctx, turnstile)

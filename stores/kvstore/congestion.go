@@ -37,7 +37,8 @@ func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
 	b.congestion[b.key] = time.Now()
 }
 
-// forgetLastWrite follows a failed write. That may have been applied, so the next wrong guess proves no congestion.
+// forgetLastWrite clears the time of the cached write after another write has failed. The failed write may have
+// been applied, so the next wrong guess is no evidence of congestion.
 func (b *batch) forgetLastWrite() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

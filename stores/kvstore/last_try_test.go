@@ -77,7 +77,7 @@ func (d *countLink) Put(ctx context.Context, key string, value []byte, expect st
 }
 
 // stalledQueue returns a congested semaphore of 16 slots with short holds, and its links to three servers.
-// Another client keeps the turnstile. It also holds all slots, and releases the given number after 2.5 s.
+// Another client keeps the turnstile. It also holds all slots, and releases the given number after two seconds.
 func stalledQueue(t *testing.T, released int) (*quorum.Slots, []*countLink) {
 	var servers, remote []kvstore.Driver
 	var links []*countLink
@@ -105,7 +105,7 @@ func stalledQueue(t *testing.T, released int) (*quorum.Slots, []*countLink) {
 		lease, err := other.TryAcquire(t.Context(), fmt.Sprint("k#", i+1))
 		check(t, err)
 		if i < released {
-			time.AfterFunc(2500*ms, func() { _ = lease.Release(t.Context()) })
+			time.AfterFunc(2*time.Second, func() { _ = lease.Release(t.Context()) })
 		}
 	}
 	return slots, links

@@ -83,14 +83,15 @@ func (w Waiter) UntilOrdered() time.Duration {
 // slot, or 0 if it does not. Congestion sends calls to the turnstile although their holds are short, so their
 // waits would expire while most slots are free. The try adds no write to the count lock.
 //
-// A single slot is a sample: the try rarely succeeds if free slots are scarce, so it cannot starve the queue.
+// A single slot is a sample: the try rarely succeeds if free slots are scarce, so it leaves those to the queue.
 func (w Waiter) LastTry(waitLeft time.Duration) time.Duration {
 	hold := cmp.Or(w.Hold, w.LineHold)
 	mostSlotsStayFree := hold > 0 && !w.turnstileKeepsUp(2*hold)
 	if !w.Congested || !mostSlotsStayFree {
 		return 0
 	}
-	return min(entryRoundTrips*w.RoundTrip, waitLeft/4) // one slow write can inflate RoundTrip
+	// The try stays in the last quarter of the wait, even if one slow write has inflated RoundTrip.
+	return min(entryRoundTrips*w.RoundTrip, (w.Active+waitLeft)/4, waitLeft)
 }
 
 // turnstileKeepsUp reports whether the turnstile admits callers as fast as such holds free the slots.
