@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
+	github.com/quorumlock/quorum v0.0.0-20270105090356-0c7e2126888c
 	github.com/robfig/cron/v3 v3.0.1
 )

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.2
-	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
+	github.com/quorumlock/quorum v0.0.0-20270105090356-0c7e2126888c
 	k8s.io/apimachinery v0.34.1
 	k8s.io/client-go v0.34.1
 	k8s.io/klog/v2 v2.130.1

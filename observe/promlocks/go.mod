@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/prometheus/client_golang v1.23.2
-	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
+	github.com/quorumlock/quorum v0.0.0-20270105090356-0c7e2126888c
 )
 
 require (

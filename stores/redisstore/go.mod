@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
+	github.com/quorumlock/quorum v0.0.0-20270105090356-0c7e2126888c
 	github.com/redis/go-redis/v9 v9.24.1
 )
 

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105024339-19656ccc5d8d
+	github.com/quorumlock/quorum v0.0.0-20270105090356-0c7e2126888c
 	modernc.org/sqlite v1.62.0
 )
 
