@@ -97,10 +97,10 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 	w := c.waiter()
 	if w.UsesTurnstile() {
 		turnstile, f := c.awaitTurnstileOrSlot(ctx, w)
-		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
 		if turnstile == nil {
 			return f
 		}
+		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
 	}
 	rejoins := w.UsesTurnstile() && w.FoundWaiters()
 	for {
