@@ -209,7 +209,8 @@ func (l *Lease) mayHaveMissedMove(n core.Notice, f *failure) bool {
 	}
 	switch n.End {
 	case core.EndDecided:
-		return n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch
+		deniedByOutdatedSet := l.pending.behind && f.reason == reasonNotHeld
+		return deniedByOutdatedSet || n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch
 	case core.EndWaitLimit:
 		return hasOutcome(f.report.Votes, OutcomeMismatch) && !f.IsHeld()
 	}

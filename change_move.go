@@ -321,6 +321,17 @@ func (l *Locker) catchUpWith(set Fingerprint) {
 	}
 }
 
+// setAhead returns the new set if a lease was marshaled there but current is still the joint set, and otherwise
+// nil. Such a lease needs no votes in the old set, so only the new set can deny that it is held.
+func (l *Locker) setAhead(current *backend, set Fingerprint) *backend {
+	if c := l.change.Load(); c != nil {
+		if r := c.route.Load(); current == r.joint && set == r.new.fingerprint {
+			return r.new
+		}
+	}
+	return nil
+}
+
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and
 // whether the lease can be resumed there. current is the Locker's set. Votes belong to an owner and
 // not to a set, so a quorum of any set of a change can confirm them. A lease of the old set may lack

@@ -117,11 +117,23 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 	s.mode, s.ttl = Mode(h.Mode), h.TTL
 	var lease *Lease
 	var pending *pendingAcquire
-	err = l.onCurrentSet(ctx, func(current *backend) (err error) {
-		pending = &pendingAcquire{}
-		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
+	resumeOn := func(b *backend, behind bool) (err error) {
+		pending = &pendingAcquire{behind: behind}
+		lease, err = l.resumeOnce(ctx, b, h, Owner{ID: OwnerID(id)}, &s, pending)
 		if pending.retry == retryMoved {
 			return pending.interrupted.err()
+		}
+		return err
+	}
+	err = l.onCurrentSet(ctx, func(current *backend) error {
+		next := l.setAhead(current, Fingerprint(h.Set))
+		err := resumeOn(current, next != nil)
+		if next == nil || !errors.Is(err, ErrNotHeld) {
+			return err
+		}
+		// If the stores do not serve the new set, the lease is from before a change that this one reverses.
+		if nextErr := resumeOn(next, false); !mismatched(nextErr) {
+			return nextErr
 		}
 		return err
 	})

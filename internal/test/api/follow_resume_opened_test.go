@@ -1,0 +1,138 @@
+package api_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// leaseOfTheNewSet opens the change. It returns a client that has not noticed that, and a marshaled lease on "k".
+func (r rollout) leaseOfTheNewSet(options ...quorum.Option) (behind *quorum.Locker, data []byte) {
+	r.t.Helper()
+	r.allowHandovers()
+	r.advance(0, quorum.ChangeJoined)
+	behind = r.client()
+	r.advance(0, quorum.ChangeOpened)
+	data, err := must(r.t, r.client(), "k", options...).Marshal()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return behind, data
+}
+
+// The lease has no votes in the removed stores, so a quorum of the joint set would deny that it is held.
+func TestLeaseOfTheNewSetIsResumedByAClientThatIsBehind(t *testing.T) {
+	for name, c := range map[string]struct {
+		old, new layout
+		options  []quorum.Option
+	}{
+		"all replaced":   {threeStores, otherStores, nil},
+		"five to three":  {layout{stores: []int{0, 1, 2, 3, 4}}, otherStores, nil},
+		"to nested sets": {threeStores, layout{stores: []int{3, 4, 5, 6, 7, 8}, zones: true}, nil},
+		"shared":         {threeStores, otherStores, []quorum.Option{quorum.Shared()}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 9, func(t *testing.T, b *bed) {
+				r := rollout{b, c.old, c.new}
+				behind, data := r.leaseOfTheNewSet(c.options...)
+				lease, err := behind.Resume(t.Context(), data)
+				if err != nil {
+					t.Fatal(err)
+				}
+				r.advance(time.Minute, quorum.ChangeDone)
+				if failed := b.eventsOf(quorum.EventFailed); len(failed) != 0 {
+					t.Errorf("the failure events are %v, want none", failed)
+				}
+				if _, err := r.client().TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) || lease.Err() != nil {
+					t.Errorf("TryAcquire = %v, want ErrHeld; the resumed lease has the error %v", err, lease.Err())
+				}
+			})
+		})
+	}
+}
+
+// Lock values use the client's set, so it must catch up before Resume returns.
+func TestClientThatIsBehindUsesALeaseOfTheNewSetWhileTheRemovedStoresHang(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		behind, data := r.leaseOfTheNewSet()
+		b.hang(r.old.stores...)
+		defer b.heal(r.old.stores...)
+		start := time.Now()
+		lease, err := behind.Resume(t.Context(), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(lease.SetValue(t.Context(), "v"), lease.Release(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		within(t, "Resume, SetValue and Release", time.Since(start), 0, 2*time.Second)
+		if got, err := must(t, b.lockerFor(r.new), "k").Value(t.Context()); got != "v" || err != nil {
+			t.Errorf("Value = %q, %v", got, err)
+		}
+	})
+}
+
+func TestRemovedStoresCannotDenyALeaseWhileTheNewOnesHang(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		behind, data := r.leaseOfTheNewSet()
+		b.hang(r.new.stores...)
+		if _, err := behind.Resume(t.Context(), data); !errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("Resume = %v, want ErrNoQuorum", err)
+		}
+		b.heal(r.new.stores...)
+		if _, err := behind.Resume(t.Context(), data); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestClientThatIsBehindRejectsAReleasedLeaseOfTheNewSet(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		behind, data := r.leaseOfTheNewSet()
+		lease, err := r.client().Resume(t.Context(), data)
+		if err == nil {
+			err = lease.Release(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.checkNotResumed(behind, data)
+	})
+}
+
+// The lease has the fingerprint of the new set, which the stores do not serve yet.
+func TestExpiredLeaseFromBeforeAChangeIsRejectedWhileThatChangeIsReversed(t *testing.T) {
+	for _, stage := range []quorum.ChangeStage{quorum.ChangeJoining, quorum.ChangeJoined} {
+		t.Run(stage.String(), func(t *testing.T) {
+			inBubble(t, 5, func(t *testing.T, b *bed) {
+				b.allowHandovers()
+				r := rollout{b, threeStores, layout{stores: []int{0, 1, 2, 3, 4}}}
+				data, err := must(t, b.lockerFor(r.old), "k").Marshal()
+				if err != nil {
+					t.Fatal(err)
+				}
+				r.advance(0, quorum.ChangeDone)
+				reversal := rollout{b, r.new, r.old}
+				reversal.advance(0, stage)
+				b.checkNotResumed(reversal.client(), data)
+			})
+		})
+	}
+}
+
+// checkNotResumed expects Resume to return ErrNotHeld, and to report it once.
+func (b *bed) checkNotResumed(l *quorum.Locker, data []byte) {
+	b.t.Helper()
+	if _, err := l.Resume(b.t.Context(), data); !errors.Is(err, quorum.ErrNotHeld) {
+		b.t.Errorf("Resume = %v, want ErrNotHeld", err)
+	}
+	b.settle()
+	if failed := b.eventsOf(quorum.EventFailed); len(failed) != 1 || !errors.Is(failed[0].Err, quorum.ErrNotHeld) {
+		b.t.Errorf("the failure events are %v, want one with ErrNotHeld", failed)
+	}
+}
