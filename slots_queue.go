@@ -123,7 +123,7 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 // allows that. If the call gets the slot, it leaves the queue in the background and returns nil, nil.
 func (c *slotCall) awaitTurnstileOrSlot(ctx context.Context, w semaphore.Waiter) (*Lease, *failure) {
 	deadline, limited := ctx.Deadline()
-	lastTry := w.LastTry(time.Until(deadline))
+	lastTry := w.LastTry(c.elapsed(), time.Until(deadline))
 	if !limited || lastTry <= 0 {
 		return c.awaitTurnstile(ctx)
 	}

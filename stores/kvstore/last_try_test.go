@@ -156,3 +156,47 @@ func TestLastTryDoesNotWaitForAHungStore(t *testing.T) {
 		})
 	}
 }
+
+// The call is parked behind others of its Locker until shortly before its deadline. The slots are then free.
+func TestParkedCallHasTimeForItsLastTry(t *testing.T) {
+	const n, roundTrip, wait, calls = 4, 10 * ms, 3 * time.Second, 12
+	expired := 0
+	for i := range calls {
+		synctest.Test(t, func(t *testing.T) {
+			server := initialized(t)
+			link := &countLink{losing: losing{Driver: server}}
+			l, _ := sqlClient(t, link, roundTrip)
+			other := process(t, server, kvstore.Config{})
+			first, err := acquireSlot(t.Context(), l, n)
+			check(t, err)
+			_, err = other.TryAcquire(t.Context(), "k#queue#slots")
+			check(t, err)
+			for slot := 1; slot <= n; slot++ {
+				if lease, err := other.TryAcquire(t.Context(), fmt.Sprint("k#", slot)); err == nil {
+					time.AfterFunc(500*ms, func() { _ = lease.Release(t.Context()) })
+				}
+			}
+			ahead, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			for range n + 1 {
+				go acquireSlot(t.Context(), other, n) // exits when the test ends
+			}
+			time.Sleep(ms)
+			for range n + 1 {
+				go acquireSlot(ahead, l, n) // exits when it is canceled
+			}
+			time.Sleep(2 * ms)
+			link.losses.Store(2)
+			check(t, first.Release(t.Context()))
+			time.Sleep(600 * ms)
+			time.AfterFunc(wait-8*roundTrip-time.Duration(i)*2*ms, cancel)
+			if _, err := acquireSlot(t.Context(), l, n, quorum.Wait(wait)); err != nil {
+				expired++
+			}
+		})
+	}
+	t.Logf("%d of %d waits expired", expired, calls)
+	if expired > 0 {
+		t.Error("the deadline cut off the last try")
+	}
+}

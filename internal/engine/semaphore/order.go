@@ -84,14 +84,15 @@ func (w Waiter) UntilOrdered() time.Duration {
 // waits would expire while most slots are free. The try adds no write to the count lock.
 //
 // A single slot is a sample: the try rarely succeeds if free slots are scarce, so it leaves those to the queue.
-func (w Waiter) LastTry(waitLeft time.Duration) time.Duration {
+// Unlike Active, waited includes the time for which the call was parked.
+func (w Waiter) LastTry(waited, waitLeft time.Duration) time.Duration {
 	hold := cmp.Or(w.Hold, w.LineHold)
 	mostSlotsStayFree := hold > 0 && !w.turnstileKeepsUp(2*hold)
 	if !w.Congested || !mostSlotsStayFree {
 		return 0
 	}
 	// The try stays in the last quarter of the wait, even if one slow write has inflated RoundTrip.
-	return min(entryRoundTrips*w.RoundTrip, (w.Active+waitLeft)/4, waitLeft)
+	return min(entryRoundTrips*w.RoundTrip, (waited+waitLeft)/4, waitLeft)
 }
 
 // turnstileKeepsUp reports whether the turnstile admits callers as fast as such holds free the slots.

@@ -75,15 +75,15 @@ func TestNewcomerDoesNotOvertakeWaiters(t *testing.T) {
 }
 
 func TestLastTryStaysInTheLastQuarterOfTheWait(t *testing.T) {
-	for name, tc := range map[string]struct{ active, left, want time.Duration }{
+	for name, tc := range map[string]struct{ waited, left, want time.Duration }{
 		"a long wait":                 {0, time.Second, 4 * ms},
 		"a short wait":                {0, 8 * ms, 2 * ms},
 		"a late entry into the queue": {time.Second, 8 * ms, 4 * ms},
 		"a wait that has ended":       {time.Second, 0, 0},
 	} {
 		w := thirdWaiter()
-		w.Congested, w.Hold, w.Active = true, ms, tc.active
-		if got := w.LastTry(tc.left); got != tc.want {
+		w.Congested, w.Hold = true, ms
+		if got := w.LastTry(tc.waited, tc.left); got != tc.want {
 			t.Errorf("%s: LastTry = %v, want %v", name, got, tc.want)
 		}
 	}
@@ -102,7 +102,7 @@ func TestOnlyCongestedWaitersWithShortHoldsGetALastTry(t *testing.T) {
 	} {
 		w := thirdWaiter()
 		w.Congested, w.Hold, w.LineHold = tc.congested, tc.hold, tc.lineHold
-		if got := w.LastTry(time.Second); got != tc.want {
+		if got := w.LastTry(0, time.Second); got != tc.want {
 			t.Errorf("%s: LastTry = %v, want %v", name, got, tc.want)
 		}
 	}
