@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/semaphore"
 )
 
@@ -92,10 +91,6 @@ func stallsTurnstile(s Store) bool {
 
 // waitInOrder is gather for all slots, after the earlier waiters have got theirs.
 //
-// If the count lock is overloaded, the call pauses in the turnstile. Other callers then collect in its queue,
-// where they do not write the count lock. Otherwise the turnstile can admit them as fast as they arrive, and
-// they return at once to sustain the overload.
-//
 // Older versions of the library ignore the turnstile, and join the back of a slot's queue about once a second.
 // A call that has found other waiters also rejoins the queues, so that it cannot starve those clients.
 func (c *slotCall) waitInOrder(ctx context.Context) *failure {
@@ -106,9 +101,6 @@ func (c *slotCall) waitInOrder(ctx context.Context) *failure {
 			return f
 		}
 		defer c.discardLater(batch.WithOrigin(ctx, batch.Origin{Alongside: c.caller, RoundTrip: c.roundTrip}), turnstile)
-		if c.pause > 0 && !delay.Sleep(ctx, c.pause) {
-			return nil
-		}
 	}
 	rejoins := w.UsesTurnstile() && w.FoundWaiters()
 	for {

@@ -3,21 +3,14 @@ package batch
 import (
 	"context"
 	"sync/atomic"
-	"time"
 )
 
 // Congestion lets a store tell the sender of an acquisition that the client's writes to the key have
 // recently conflicted with those of others. It is only advice. The zero value is ready to use.
-type Congestion struct {
-	reported atomic.Bool
-	pause    atomic.Int64
-}
+type Congestion struct{ reported atomic.Bool }
 
 // IsReported reports whether a store has called [ReportCongestion].
 func (c *Congestion) IsReported() bool { return c.reported.Load() }
-
-// Pause returns how long the sender should hold back other writers because the key is overloaded, or 0.
-func (c *Congestion) Pause() time.Duration { return time.Duration(c.pause.Load()) }
 
 type congestionKey struct{}
 
@@ -27,10 +20,8 @@ func WithCongestion(ctx context.Context, c *Congestion) context.Context {
 }
 
 // ReportCongestion informs the sender of the request that has the context ctx, if it has asked for that.
-// pause is for [Congestion.Pause].
-func ReportCongestion(ctx context.Context, pause time.Duration) {
+func ReportCongestion(ctx context.Context) {
 	if c, ok := ctx.Value(congestionKey{}).(*Congestion); ok {
 		c.reported.Store(true)
-		c.pause.CompareAndSwap(0, int64(pause)) // another store must not withdraw it
 	}
 }

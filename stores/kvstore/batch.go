@@ -2,7 +2,6 @@ package kvstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +21,6 @@ type batch struct {
 	key  string
 	jobs []*job // that have no result yet
 	lost int    // conflicts with the writes of other clients
-
-	fastestLoss time.Duration // the shortest write of this turn that lost a race
 }
 
 // runBatch gives each job's call a decision that stands, or else an error.
@@ -252,13 +249,11 @@ func (b *batch) putLock(ctx context.Context, snap *snapshot, l *lock) (next *sna
 		b.remember(e)
 	}
 	if version == "" {
+		b.noteConflict(snap, took)
 		if snap.guessed { // a wrong guess is not a lost race
-			b.noteConflict(snap, took)
 			return next, false, nil
 		}
 		b.lost++
-		b.fastestLoss = min(cmp.Or(b.fastestLoss, took), took)
-		b.noteConflict(snap, took)
 		limit := conflictPause(&snap.entry.lock, l, b.lost, took)
 		if !changesVotes(&snap.entry.lock.state, &l.state) {
 			b.dismissReleases(limit)

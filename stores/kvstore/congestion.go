@@ -1,13 +1,10 @@
 package kvstore
 
 import (
-	"context"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/request"
 )
 
 // This file finds the shared locks to which several clients write at the same time. Each caller of a semaphore
@@ -18,23 +15,7 @@ import (
 // wins again. Even a brief conflict counts, because the order itself keeps conflicts brief.
 const congestionMemory = 10 * time.Second
 
-const (
-	// overloadLosses is the number of races that a release must lose to show an overload. Clients that take turns
-	// rarely lose as many.
-	overloadLosses = 3
-	// overloadMemory is brief, because only callers that return at once sustain an overload. A single burst
-	// ends sooner without pauses.
-	overloadMemory = 250 * time.Millisecond
-)
-
-// conflict describes this client's latest conflicts on a shared lock.
-type conflict struct {
-	at           time.Time
-	overloadedAt time.Time     // when a release last showed an overload
-	pause        time.Duration // for the next caller after that
-}
-
-func (c conflict) forgotten() bool { return time.Since(c.at) >= congestionMemory }
+func isRecentConflict(at time.Time) bool { return time.Since(at) < congestionMemory }
 
 // recentWrite is how long a write counts as recent, as a multiple of the duration of a write.
 const recentWrite = 4
@@ -52,17 +33,9 @@ func (b *batch) noteConflict(snap *snapshot, took time.Duration) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	prune(b.congestion, conflict.forgotten)
-	c := b.congestion[b.key]
-	c.at = time.Now()
-	if b.lost >= overloadLosses && slices.ContainsFunc(b.jobs, isRelease) {
-		// The pause must outlast the interval between two grants. The fastest write counts, because one may have hung.
-		c.overloadedAt, c.pause = c.at, min(2*b.fastestLoss, longestVotePause)
-	}
-	b.congestion[b.key] = c
+	prune(b.congestion, func(at time.Time) bool { return !isRecentConflict(at) })
+	b.congestion[b.key] = time.Now()
 }
-
-func isRelease(j *job) bool { return j.call.verb == request.Release }
 
 // forgetLastWrite clears the time of the cached write after another write has failed. The failed write may have
 // been applied, so the next wrong guess is no evidence of congestion.
@@ -74,17 +47,9 @@ func (b *batch) forgetLastWrite() {
 	}
 }
 
-// reportCongestion informs the caller of a shared acquisition of a recent conflict. Only one caller gets each pause.
-func (s *Store) reportCongestion(ctx context.Context, key string) {
+func (s *Store) isCongested(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.congestion[key]
-	if c.forgotten() {
-		return
-	}
-	if time.Since(c.overloadedAt) > overloadMemory {
-		c.pause = 0
-	}
-	batching.ReportCongestion(ctx, c.pause)
-	s.congestion[key] = conflict{at: c.at}
+	at, ok := s.congestion[key]
+	return ok && isRecentConflict(at)
 }
