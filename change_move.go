@@ -140,6 +140,21 @@ func mismatched(err error) bool {
 	return errors.Is(err, ErrMismatch) || (errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch))
 }
 
+// isNotServed reports whether so many stores rejected the set in err that the others are not a quorum.
+func (b *backend) isNotServed(err error) bool {
+	var e *OpError
+	if !errors.As(err, &e) || len(e.Votes) == 0 {
+		return false
+	}
+	var others core.Mask
+	for i, v := range e.Votes {
+		if v.Outcome != OutcomeMismatch {
+			others |= 1 << i
+		}
+	}
+	return !b.set.shape.Rule.Met(others)
+}
+
 // dropMismatch removes the reasons that come from stores at another stage. Until the stage has been
 // read, they show neither a configuration error nor an outage.
 func dropMismatch(e *OpError) {

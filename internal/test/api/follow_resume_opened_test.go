@@ -1,11 +1,13 @@
 package api_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 // leaseOfTheNewSet opens the change. It returns a client that has not noticed that, and a marshaled lease on "k".
@@ -53,7 +55,7 @@ func TestLeaseOfTheNewSetIsResumedByAClientThatIsBehind(t *testing.T) {
 	}
 }
 
-// Lock values use the client's set, so it must catch up before Resume returns.
+// Lock values use the client's set. If Resume did not let the client catch up, SetValue would wait for the hung stores.
 func TestClientThatIsBehindUsesALeaseOfTheNewSetWhileTheRemovedStoresHang(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}
@@ -88,6 +90,52 @@ func TestRemovedStoresCannotDenyALeaseWhileTheNewOnesHang(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// One of the new stores has missed the stage, and rejects the new set. That is no denial of the lease.
+func TestRemovedStoresCannotDenyALeaseWhileTheNewOnesAreUndecided(t *testing.T) {
+	for want, timeout := range map[error]time.Duration{quorum.ErrNoQuorum: time.Minute, context.DeadlineExceeded: 10 * time.Millisecond} {
+		inBubble(t, 6, func(t *testing.T, b *bed) {
+			b.allowHandovers()
+			operator, receiver := rollout{b.view(), threeStores, otherStores}, rollout{b.view(), threeStores, otherStores}
+			receiver.allowHandovers()
+			operator.advance(0, quorum.ChangeJoined)
+			behind := receiver.client()
+			operator.inject(onVerb(storetest.VerbServe, storetest.Fail(nil)), 5)
+			receiver.inject(onVerb(storetest.VerbServes, storetest.Fail(nil)), 0, 1, 2, 3, 4, 5) // it stays behind
+			operator.change(quorum.ChangeOpened)
+			data, err := must(t, b.lockerFor(otherStores), "k").Marshal()
+			if err != nil {
+				t.Fatal(err)
+			}
+			receiver.heal(0, 1, 2, 3, 5)
+			receiver.hang(4)
+			defer receiver.heal(4)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			if _, err := behind.Resume(ctx, data); !errors.Is(err, want) || errors.Is(err, quorum.ErrNotHeld) {
+				t.Errorf("Resume = %v, want %v", err, want)
+			}
+		})
+	}
+}
+
+// The deadline coincides with the denial, so it often passes between the two attempts.
+func TestResumeThatEndsBetweenTheSetsReportsOneFailure(t *testing.T) {
+	const roundTrip = 4 * time.Millisecond
+	for range 30 {
+		inBubble(t, 6, func(t *testing.T, b *bed) {
+			behind, data := rollout{b, threeStores, otherStores}.leaseOfTheNewSet()
+			b.setRoundTrip(roundTrip, 0, 1, 2, 3, 4, 5)
+			ctx, cancel := context.WithTimeout(t.Context(), roundTrip)
+			defer cancel()
+			_, err := behind.Resume(ctx, data)
+			b.settle()
+			if failed := b.eventsOf(quorum.EventFailed); len(failed) != 1 {
+				t.Fatalf("Resume = %v with the failure events %v, want one", err, failed)
+			}
+		})
+	}
 }
 
 func TestClientThatIsBehindRejectsAReleasedLeaseOfTheNewSet(t *testing.T) {
