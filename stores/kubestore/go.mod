@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105094009-fd690d746ffc
+	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
 	k8s.io/api v0.34.1
 	k8s.io/apimachinery v0.34.1
 	k8s.io/client-go v0.34.1

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.26.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105094009-fd690d746ffc
+	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )
 

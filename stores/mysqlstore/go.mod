@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270105094009-fd690d746ffc
+require github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
 
 require github.com/go-sql-driver/mysql v1.11.0
 
