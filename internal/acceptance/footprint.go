@@ -124,6 +124,7 @@ func (f Footprint) semaphore(t *testing.T, holder *meteredClient) {
 	}
 	c := newMeteredClient(t, f)
 	Cycle(t, c.locks, "first")
+	f.idle(t, "a new client", c, f.Connections.Idle) // the first call's background reads can outlast it, and occupy a connection
 	var slot *quorum.Slot
 	used := c.measure(func() {
 		waiter.Go(func() { slot, err = c.acquireSlot(ctx, key) }) // exits with ctx at the latest
