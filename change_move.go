@@ -140,7 +140,8 @@ func mismatched(err error) bool {
 	return errors.Is(err, ErrMismatch) || (errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch))
 }
 
-// isNotServed reports whether so many stores rejected the set in err that the others are not a quorum.
+// isNotServed reports whether so many stores rejected the set in err that the others are not a quorum. Unlike
+// [CombinedStore.unsuitable], it need not descend into a nested set, which reports a mismatch only once it has decided.
 func (b *backend) isNotServed(err error) bool {
 	var e *OpError
 	if !errors.As(err, &e) || len(e.Votes) == 0 {
@@ -348,9 +349,10 @@ func (l *Locker) setAhead(current *backend, set Fingerprint) *backend {
 }
 
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and
-// whether the lease can be resumed there. current is the Locker's set. Votes belong to an owner and
-// not to a set, so a quorum of any set of a change can confirm them. A lease of the old set may lack
-// votes from the added stores, so it stays on that set for as long as the stores serve it.
+// whether the lease can be resumed there. current is the set that the caller would use. Votes belong
+// to an owner and not to a set, so a confirmation by any set of a change is valid, but a denial may not be.
+// A lease of the old set may lack votes from the added stores, so it stays on that set for as long as the
+// stores serve it. For a lease of the new set, see setAhead.
 func (l *Locker) backendToResume(current *backend, set Fingerprint) (*backend, bool) {
 	c := l.change.Load()
 	if c == nil {

@@ -3,6 +3,7 @@ package api_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -94,46 +95,72 @@ func TestRemovedStoresCannotDenyALeaseWhileTheNewOnesHang(t *testing.T) {
 
 // One of the new stores has missed the stage, and rejects the new set. That is no denial of the lease.
 func TestRemovedStoresCannotDenyALeaseWhileTheNewOnesAreUndecided(t *testing.T) {
-	for want, timeout := range map[error]time.Duration{quorum.ErrNoQuorum: time.Minute, context.DeadlineExceeded: 10 * time.Millisecond} {
-		inBubble(t, 6, func(t *testing.T, b *bed) {
-			b.allowHandovers()
-			operator, receiver := rollout{b.view(), threeStores, otherStores}, rollout{b.view(), threeStores, otherStores}
-			receiver.allowHandovers()
-			operator.advance(0, quorum.ChangeJoined)
-			behind := receiver.client()
-			operator.inject(onVerb(storetest.VerbServe, storetest.Fail(nil)), 5)
-			receiver.inject(onVerb(storetest.VerbServes, storetest.Fail(nil)), 0, 1, 2, 3, 4, 5) // it stays behind
-			operator.change(quorum.ChangeOpened)
-			data, err := must(t, b.lockerFor(otherStores), "k").Marshal()
-			if err != nil {
-				t.Fatal(err)
-			}
-			receiver.heal(0, 1, 2, 3, 5)
-			receiver.hang(4)
-			defer receiver.heal(4)
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
-			if _, err := behind.Resume(ctx, data); !errors.Is(err, want) || errors.Is(err, quorum.ErrNotHeld) {
-				t.Errorf("Resume = %v, want %v", err, want)
-			}
+	const hung, missedStage = 4, 5
+	zones := layout{stores: []int{3, 4, 5, 6, 7, 8}, zones: true}
+	for name, c := range map[string]struct {
+		new     layout
+		timeout time.Duration
+		want    error
+	}{
+		"outage":                  {otherStores, time.Minute, quorum.ErrNoQuorum},
+		"deadline":                {otherStores, 10 * time.Millisecond, context.DeadlineExceeded},
+		"outage in nested sets":   {zones, time.Minute, quorum.ErrNoQuorum},
+		"deadline in nested sets": {zones, 10 * time.Millisecond, context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 9, func(t *testing.T, b *bed) {
+				b.allowHandovers()
+				operator, receiver := rollout{b.view(), threeStores, c.new}, rollout{b.view(), threeStores, c.new}
+				receiver.allowHandovers()
+				operator.advance(0, quorum.ChangeJoined)
+				behind := receiver.client()
+				all := slices.Concat(threeStores.stores, c.new.stores)
+				operator.inject(onVerb(storetest.VerbServe, storetest.Fail(nil)), missedStage)
+				receiver.inject(onVerb(storetest.VerbServes, storetest.Fail(nil)), all...) // it stays behind
+				operator.change(quorum.ChangeOpened)
+				data, err := must(t, b.lockerFor(c.new), "k").Marshal()
+				if err != nil {
+					t.Fatal(err)
+				}
+				receiver.heal(all...)
+				receiver.hang(hung)
+				defer receiver.heal(hung)
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				if _, err := behind.Resume(ctx, data); !errors.Is(err, c.want) || errors.Is(err, quorum.ErrNotHeld) {
+					t.Errorf("Resume = %v, want %v", err, c.want)
+				}
+			})
 		})
 	}
 }
 
-// The deadline coincides with the denial, so it often passes between the two attempts. A client that has
-// just noticed the stage needs only one attempt, which may succeed.
+// The deadline coincides with the denial, so it often passes between the two attempts.
 func TestResumeThatEndsBetweenTheSetsReportsOneFailure(t *testing.T) {
 	const roundTrip = 4 * time.Millisecond
 	for range 30 {
 		inBubble(t, 6, func(t *testing.T, b *bed) {
-			behind, data := rollout{b, threeStores, otherStores}.leaseOfTheNewSet()
-			b.setRoundTrip(roundTrip, 0, 1, 2, 3, 4, 5)
+			receiver := rollout{b.view(), threeStores, otherStores}
+			operator := rollout{b, threeStores, otherStores}
+			receiver.allowHandovers()
+			operator.allowHandovers()
+			operator.advance(0, quorum.ChangeJoined)
+			behind := receiver.client()
+			for _, s := range receiver.spoil {
+				stayBehind := onVerb(storetest.VerbServes, storetest.Fail(nil))
+				s.Set(stayBehind, onVerb(storetest.VerbExtend, storetest.Latency(roundTrip)))
+			}
+			operator.advance(0, quorum.ChangeOpened)
+			data, err := must(t, operator.client(), "k").Marshal()
+			if err != nil {
+				t.Fatal(err)
+			}
 			ctx, cancel := context.WithTimeout(t.Context(), roundTrip)
 			defer cancel()
-			_, err := behind.Resume(ctx, data)
-			b.settle()
-			if failed := b.eventsOf(quorum.EventFailed); err != nil && len(failed) != 1 {
-				t.Fatalf("Resume = %v with the failure events %v, want one", err, failed)
+			_, err = behind.Resume(ctx, data)
+			receiver.settle()
+			if failed := receiver.eventsOf(quorum.EventFailed); !errors.Is(err, context.DeadlineExceeded) || len(failed) != 1 {
+				t.Fatalf("Resume = %v with the failure events %v, want a timeout and one event", err, failed)
 			}
 		})
 	}
