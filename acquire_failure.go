@@ -209,8 +209,7 @@ func (l *Lease) mayHaveMissedMove(n core.Notice, f *failure) bool {
 	}
 	switch n.End {
 	case core.EndDecided:
-		deniedByOutdatedSet := l.pending.behind && f.reason == reasonNotHeld
-		return deniedByOutdatedSet || n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch
+		return n.Failure == core.FailureNoQuorum || n.Failure == core.FailureMismatch
 	case core.EndWaitLimit:
 		return hasOutcome(f.report.Votes, OutcomeMismatch) && !f.IsHeld()
 	}

@@ -140,22 +140,6 @@ func mismatched(err error) bool {
 	return errors.Is(err, ErrMismatch) || (errors.As(err, &e) && hasOutcome(e.Votes, OutcomeMismatch))
 }
 
-// isNotServed reports whether so many stores rejected the set in err that the others are not a quorum. Unlike
-// [CombinedStore.unsuitable], it need not descend into a nested set, which reports a mismatch only once it has decided.
-func (b *backend) isNotServed(err error) bool {
-	var e *OpError
-	if !errors.As(err, &e) || len(e.Votes) == 0 {
-		return false
-	}
-	var others core.Mask
-	for i, v := range e.Votes {
-		if v.Outcome != OutcomeMismatch {
-			others |= 1 << i
-		}
-	}
-	return !b.set.shape.Rule.Met(others)
-}
-
 // dropMismatch removes the reasons that come from stores at another stage. Until the stage has been
 // read, they show neither a configuration error nor an outage.
 func dropMismatch(e *OpError) {
@@ -337,22 +321,10 @@ func (l *Locker) catchUpWith(set Fingerprint) {
 	}
 }
 
-// setAhead returns the new set if a lease was marshaled there but current is still the joint set, and otherwise
-// nil. Such a lease needs no votes in the old set, so only the new set can deny that it is held.
-func (l *Locker) setAhead(current *backend, set Fingerprint) *backend {
-	if c := l.change.Load(); c != nil {
-		if r := c.route.Load(); current == r.joint && set == r.new.fingerprint {
-			return r.new
-		}
-	}
-	return nil
-}
-
 // backendToResume returns the set on which to resume a lease that was marshaled on the given set, and
-// whether the lease can be resumed there. current is the set that the caller would use. Votes belong
-// to an owner and not to a set, so a confirmation by any set of a change is valid, but a denial may not be.
-// A lease of the old set may lack votes from the added stores, so it stays on that set for as long as the
-// stores serve it. For a lease of the new set, see setAhead.
+// whether the lease can be resumed there. current is the Locker's set. Votes belong to an owner and
+// not to a set, so a confirmation by any set of a change is valid. A lease of the old set may lack
+// votes from the added stores, so it stays on that set for as long as the stores serve it.
 func (l *Locker) backendToResume(current *backend, set Fingerprint) (*backend, bool) {
 	c := l.change.Load()
 	if c == nil {

@@ -115,32 +115,18 @@ func (l *Locker) Resume(ctx context.Context, data []byte, options ...Option) (*L
 		return nil, l.backend().opError(s.op, h.Key, fmt.Errorf("%w: invalid marshaled lease: %v", ErrInvalidOption, err))
 	}
 	s.mode, s.ttl = Mode(h.Mode), h.TTL
-	var lease, unreported *Lease // unreported has failed, and has left its event to this call
-	resumeOn := func(b *backend, behind bool) (err error) {
-		pending := &pendingAcquire{behind: behind}
-		lease, err = l.resumeOnce(ctx, b, h, Owner{ID: OwnerID(id)}, &s, pending)
-		if err == nil || pending.failure != nil { // otherwise the attempt did not start, and has no event
-			unreported = pending.failed
-		}
+	var lease *Lease
+	var pending *pendingAcquire
+	err = l.onCurrentSet(ctx, func(current *backend) (err error) {
+		pending = &pendingAcquire{}
+		lease, err = l.resumeOnce(ctx, current, h, Owner{ID: OwnerID(id)}, &s, pending)
 		if pending.retry == retryMoved {
 			return pending.interrupted.err()
 		}
 		return err
-	}
-	err = l.onCurrentSet(ctx, func(current *backend) error {
-		ahead := l.setAhead(current, Fingerprint(h.Set))
-		err := resumeOn(current, ahead != nil)
-		if ahead == nil || !errors.Is(err, ErrNotHeld) {
-			return err
-		}
-		// If the stores do not serve that set, the lease is from before a change that this one reverses.
-		if again := resumeOn(ahead, false); !ahead.isNotServed(again) {
-			return again
-		}
-		return err
 	})
-	if unreported != nil {
-		unreported.reportFailure(err)
+	if pending.retry == retryMoved {
+		pending.failed.reportFailure(err)
 	}
 	if err == nil {
 		l.catchUpWith(Fingerprint(h.Set))
