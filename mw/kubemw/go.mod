@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.2
-	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
+	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 	k8s.io/apimachinery v0.34.1
 	k8s.io/client-go v0.34.1
 	k8s.io/klog/v2 v2.130.1

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.25.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
+	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 	go.opentelemetry.io/otel v1.39.0
 	go.opentelemetry.io/otel/metric v1.39.0
 	go.opentelemetry.io/otel/sdk v1.39.0

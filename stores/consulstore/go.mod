@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/hashicorp/consul/api v1.33.0
-	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
+	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 )
 
 require (

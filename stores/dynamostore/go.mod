@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.21.7
 	github.com/aws/aws-sdk-go-v2/service/dynamodb v1.74.1
 	github.com/aws/smithy-go v1.28.11
-	github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
+	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 )
 
 require (

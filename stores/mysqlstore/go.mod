@@ -2,7 +2,7 @@ module github.com/quorumlock/quorum/stores/mysqlstore
 
 go 1.26.0
 
-require github.com/quorumlock/quorum v0.0.0-20270105121707-e095e0511947
+require github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 
 require github.com/go-sql-driver/mysql v1.11.0
 
