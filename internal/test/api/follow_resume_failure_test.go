@@ -27,8 +27,8 @@ func TestExpiredLeaseFromBeforeAChangeIsRejectedWhileThatChangeIsReversed(t *tes
 					t.Errorf("Resume = %v, want ErrNotHeld", err)
 				}
 				receiver.settle()
-				if failed := receiver.eventsOf(quorum.EventFailed); len(failed) != 1 {
-					t.Errorf("the failure events are %v, want one", failed)
+				if failed := receiver.eventsOf(quorum.EventFailed); len(failed) != 1 || !errors.Is(failed[0].Err, quorum.ErrNotHeld) {
+					t.Errorf("the failure events are %v, want one with ErrNotHeld", failed)
 				}
 				if blamed := receiver.eventsOf(quorum.EventStoreFailed); len(blamed) != 0 {
 					t.Errorf("healthy stores were reported as failed: %v", blamed)
