@@ -21,6 +21,8 @@ import (
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
+//suite:integration first
+
 // operator is linked into the guide's program. Given DSNs, it initializes the stores and corrupts one checkpoint.
 const operator = `package main
 

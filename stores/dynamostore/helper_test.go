@@ -29,6 +29,7 @@ import (
 )
 
 //suite:unit skip (the AWS SDK is slow to compile)
+//suite:integration first
 //suite:store names dynamodb dynamo
 //suite:store needs dynalite
 

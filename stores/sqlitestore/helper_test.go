@@ -17,6 +17,7 @@ import (
 )
 
 //suite:unit skip (the SQLite driver is slow to compile)
+//suite:integration first
 
 // All requests in these tests use this MaxTTL and fingerprint.
 const (
