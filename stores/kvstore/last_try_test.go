@@ -158,8 +158,9 @@ func TestLastTryDoesNotWaitForAHungStore(t *testing.T) {
 }
 
 // The call is parked behind others of its Locker until shortly before its deadline. The slots are then free.
+// Only about one call in six would expire if the parked time did not count, so the test needs many.
 func TestParkedCallHasTimeForItsLastTry(t *testing.T) {
-	const n, roundTrip, wait, calls = 4, 10 * ms, 3 * time.Second, 12
+	const n, roundTrip, wait, calls = 4, 10 * ms, 3 * time.Second, 48
 	expired := 0
 	for i := range calls {
 		synctest.Test(t, func(t *testing.T) {
@@ -189,7 +190,7 @@ func TestParkedCallHasTimeForItsLastTry(t *testing.T) {
 			link.losses.Store(2)
 			check(t, first.Release(t.Context()))
 			time.Sleep(600 * ms)
-			time.AfterFunc(wait-8*roundTrip-time.Duration(i)*2*ms, cancel)
+			time.AfterFunc(wait-8*roundTrip-time.Duration(i)*ms/2, cancel)
 			if _, err := acquireSlot(t.Context(), l, n, quorum.Wait(wait)); err != nil {
 				expired++
 			}
