@@ -20,7 +20,8 @@ func TestServerDiesWithAKilledTest(t *testing.T) {
 		select {} // until it is killed, so that no cleanup runs
 	}
 	victim := exec.Command(os.Args[0], "-test.run=^TestServerDiesWithAKilledTest$", "-test.timeout=1m")
-	victim.Env = append(os.Environ(), victimVariable+"=1")
+	dir := t.TempDir() // for the server's files, which the victim cannot remove
+	victim.Env = append(os.Environ(), victimVariable+"=1", "TMPDIR="+dir, "GOTMPDIR="+dir)
 	out, err := victim.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
