@@ -1,4 +1,0 @@
-package waitlist
-
-// Ask is the former name of [Request], which released modules use.
-type Ask = Request
