@@ -255,7 +255,9 @@ func (l *Lease) pollQueues(now clock.Instant) {
 	long := now >= l.q.start.Add(aheadCheck) && slices.ContainsFunc(w.places, func(p queuePlace) bool { return now >= p.pollAt })
 	for i := range w.places {
 		joins := l.q.members[i].lastAttempt == 0 && (long || !l.q.skipsQueue(i))
-		if now >= w.places[i].pollAt || l.unpolled(i) || joins {
+		// During an outage the ticket keeps changing (see checkFutile), and the order does not matter yet.
+		needsTicket := l.q.entry.outdated.Has(i) && l.lastFailure != FailureNoQuorum
+		if now >= w.places[i].pollAt || l.unpolled(i) || joins || needsTicket {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)
 		}
@@ -295,7 +297,7 @@ func (l *Lease) checkFutile(now clock.Instant) {
 		w.moveToBackAt = Never
 		return
 	case now >= w.moveToBackAt:
-		l.q.MoveToBack(ticketTime(now) + w.ticketAhead)
+		l.q.setTicket(ticketTime(now) + w.ticketAhead)
 	case w.moveToBackAt != Never:
 		return
 	}
