@@ -22,7 +22,7 @@ func (s *Store) nodeOf(ctx context.Context, p *partition) (*node, error) {
 	var primary *redis.Client
 	err := s.discoverSlots(ctx)
 	if err == nil {
-		primary, err = s.cluster.MasterForKey(ctx, p.tag)
+		primary, err = s.primaryOf(ctx, p)
 	}
 	if err != nil {
 		err, _ = s.translate(err)

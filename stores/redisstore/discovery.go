@@ -51,9 +51,9 @@ func (s *Store) loadFirstSlots(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// loadSlots makes the client load a slot map if it has none.
+// loadSlots makes the client load a slot map if it has none, or an empty one.
 func (s *Store) loadSlots(ctx context.Context) error {
-	_, err := s.cluster.MasterForKey(ctx, s.partitions[0].tag)
+	_, err := s.primaryOf(ctx, &s.partitions[0])
 	if errors.Is(err, redis.ErrClusterTopologyUnhealthy) { // the map is loaded, and other primaries may work
 		return nil
 	}

@@ -42,6 +42,12 @@ const LoadTimeout = loadTimeout
 // DiscoverSlots waits until a cluster store has its first slot map.
 func DiscoverSlots(ctx context.Context, s *Store) error { return s.discoverSlots(ctx) }
 
+// SkipDiscovery makes a cluster store behave as if it already had its first slot map.
+func SkipDiscovery(s *Store) { s.discovered.Store(true) }
+
+// ClusterClient returns the client of a cluster store.
+func ClusterClient(s *Store) *redis.ClusterClient { return s.cluster }
+
 // Nodes returns the number of cluster nodes that s knows.
 func Nodes(s *Store) (n int) {
 	s.nodes.Range(func(any, any) bool {

@@ -139,7 +139,7 @@ var globEscape = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`,
 func (s *Store) primaryFrom(ctx context.Context, addr string) (first *redis.Client, next string, err error) {
 	var mu sync.Mutex
 	var primaries []*redis.Client
-	err = s.cluster.ForEachMaster(ctx, func(_ context.Context, primary *redis.Client) error {
+	err = s.forEachPrimary(ctx, func(_ context.Context, primary *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		if primary.Options().Addr >= addr {
@@ -169,7 +169,7 @@ func (s *Store) HighestCounter(ctx context.Context, r quorum.Request) (highest i
 		highest, err = highestCounter(ctx, s.single.client, tag+"}:count:*")
 	} else {
 		var mu sync.Mutex
-		err = s.cluster.ForEachMaster(ctx, func(ctx context.Context, primary *redis.Client) error {
+		err = s.forEachPrimary(ctx, func(ctx context.Context, primary *redis.Client) error {
 			n, err := highestCounter(ctx, primary, tag+":*}:count:*")
 			mu.Lock()
 			defer mu.Unlock()

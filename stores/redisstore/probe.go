@@ -18,7 +18,7 @@ import (
 func (s *Store) checkMemory(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := request.Bound(ctx, limit)
 	defer cancel()
-	err := s.cluster.ForEachMaster(ctx, func(ctx context.Context, primary *redis.Client) error {
+	err := s.forEachPrimary(ctx, func(ctx context.Context, primary *redis.Client) error {
 		info := primary.Info(ctx, "memory").Val()
 		used, most := infoNumber(info, "used_memory")-infoNumber(info, "mem_not_counted_for_evict"), infoNumber(info, "maxmemory")
 		if most == 0 || used <= most {

@@ -31,9 +31,10 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 	if s.cluster == nil {
 		channels = append(channels, s.keyspaceChannel+tag+":vote:"+r.Key)
 	} else {
-		// A load that the subscription began could hold up all calls at a silent seed.
+		// A load that the subscription began could hold up all calls at a silent seed, and it would not
+		// replace an empty slot map.
 		limited, cancel := request.Bound(ctx, r.Limit)
-		_ = s.discoverSlots(limited) // the subscription reports a failure that lasts
+		_, _ = s.nodeOf(limited, s.partitionOf(r.Key)) // the subscription reports a failure that lasts
 		cancel()
 	}
 	w := &watcher{notify: notify, failed: make(chan error, 1)}
