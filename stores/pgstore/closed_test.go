@@ -201,10 +201,15 @@ func TestConnectionWithANotificationStaysOpen(t *testing.T) {
 	s := store(t, p, pgstore.Schema(schema))
 	run(t, p, "listen "+schema)
 	pid := one[int32](t, p, "select pg_backend_pid()")
-	for range 10 {
-		run(t, admin, "notify "+schema)
-		mustAcquire(t, s, newRequest(newSchema(), owner()))
+	c, err := p.Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer c.Release()
+	run(t, admin, "notify "+schema)
+	await(t, "the notification", func() bool { return pgstore.HasInput(c.Conn().PgConn().Conn()) })
+	c.Release()
+	mustAcquire(t, s, newRequest("k", owner()))
 	if one[int32](t, p, "select pg_backend_pid()") != pid {
 		t.Error("the store closed a working connection")
 	}
