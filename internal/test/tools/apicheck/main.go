@@ -1,9 +1,9 @@
-// Command apicheck prints the incompatible API changes from each old source tree to a new one. Each
-// line holds the old directory, a tab and a change. It fails only if it cannot compare the trees.
+// Command apicheck prints the incompatible API changes from an old source tree to a new one, one per
+// line. It fails only if it cannot compare the trees.
 //
 // Usage:
 //
-//	apicheck PATTERN NEW_DIR OLD_DIR...
+//	apicheck PATTERN OLD_DIR NEW_DIR
 //
 // Unlike the apidiff command, it covers all modules of a workspace in one run, and it checks the
 // fields and methods of internal types that public packages export through aliases.
@@ -24,21 +24,19 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) < 4 {
-		log.Fatal("usage: apicheck PATTERN NEW_DIR OLD_DIR...")
+	if len(os.Args) != 4 {
+		log.Fatal("usage: apicheck PATTERN OLD_DIR NEW_DIR")
 	}
-	after, err := load(os.Args[2], os.Args[1])
+	before, err := load(os.Args[2], os.Args[1])
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, dir := range os.Args[3:] {
-		before, err := load(dir, os.Args[1])
-		if err != nil {
-			log.Fatal(err)
-		}
-		for _, change := range incompatible(before, after) {
-			fmt.Printf("%s\t%s\n", dir, change)
-		}
+	after, err := load(os.Args[3], os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, change := range incompatible(before, after) {
+		fmt.Println(change)
 	}
 }
 
