@@ -27,7 +27,7 @@ func except(usual, other outcomes, inTrials ...int) measureFunc {
 func crashing(workload, int) (outcomes, error) { return nil, errors.New("crashed") }
 
 func TestJudge(t *testing.T) {
-	fast, slow := outcomes{tailWait: 1}, outcomes{tailWait: 2}
+	fast, slow := outcomes{tailWait: 1}, outcomes{tailWait: 3}
 	collapsed, overlapping := outcomes{abnormal: 1}, outcomes{overlaps: 1}
 	for _, c := range []struct {
 		name       string
@@ -37,7 +37,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{"unchanged", always(fast), always(fast), "", 1},
 		{"better", always(slow), always(fast), "", 1},
-		{"worse", always(fast), always(slow), "p99: 1 -> 2", trials},
+		{"worse", always(fast), always(slow), "p99: 1 -> 3", trials},
 		{"nearly always worse", always(fast), except(slow, fast, 2, 9), "p99", trials},
 		{"often worse", always(fast), except(slow, fast, 2, 4, 9), "", 9},
 		{"nothing done", always(outcomes{done: 50}), always(nil), "done: 50 -> 0", trials},
@@ -48,8 +48,8 @@ func TestJudge(t *testing.T) {
 		{"one overlap", always(fast), except(slow, overlapping, 3), "trial 3", 2},
 		{"crash", always(fast), crashing, "working tree crashed", 0},
 		{"crash of the base", crashing, always(fast), "base crashed", 0},
-		{"intended", always(outcomes{requests: 10}), always(outcomes{requests: 20}), "", 1},
-		{"more than intended", always(outcomes{requests: 10}), always(outcomes{requests: 21}), "requests", trials},
+		{"intended", always(outcomes{requests: 10}), always(outcomes{requests: 30}), "", 1},
+		{"more than intended", always(outcomes{requests: 10}), always(outcomes{requests: 31}), "requests", trials},
 	} {
 		v := judge{c.base, c.tree, []intendedChange{exampleChange}}.row(stalled)
 		got := strings.Join(v.failures, "; ")
@@ -75,10 +75,10 @@ func TestThresholds(t *testing.T) {
 		name                   outcome
 		base, tolerated, worse float64
 	}{
-		{done, 100, 83, 81},
-		{requests, 10, 12.9, 13.1},
-		{medianWait, 0.01, 0.023, 0.025},
-		{tailWait, 1, 1.4, 1.42},
+		{done, 100, 48, 46},
+		{requests, 10, 19.9, 20.1},
+		{medianWait, 0.01, 0.029, 0.031},
+		{tailWait, 1, 2, 2.02},
 		{recovery, 0, 0.37, 0.39},
 		{noQuorum, 0, 3, 4},
 		{lost, 0, 0, 1},

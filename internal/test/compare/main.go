@@ -1,5 +1,5 @@
-// Command compare lists the ordinary workloads on which the working tree is clearly worse than an
-// earlier commit, the base. Run it with make compare.
+// Command compare lists the ordinary workloads on which the working tree has collapsed in comparison
+// with an earlier commit, the base. Run it with make compare.
 //
 // scripts/compare builds this package against both versions of the library, so it may use only the
 // public API that both have. The program of the working tree starts both programs and judges their results.

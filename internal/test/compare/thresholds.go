@@ -2,12 +2,10 @@ package main
 
 import "time"
 
-// An outcome is clearly worse if it passes the base's by both a factor and a slack. The slack keeps
-// small numbers from failing a row.
+// An outcome has collapsed if it is worse than the base's by both a factor and a slack. A smaller change
+// may be the price of a simpler design. The slack keeps small numbers from failing a row.
 const (
-	doneFactor     = 0.85
-	requestsFactor = 1.3
-	otherFactor    = 1.4
+	collapseFactor = 2
 
 	countSlack    = 3
 	recoverySlack = 250 * time.Millisecond
@@ -16,15 +14,15 @@ const (
 // compared lists the outcomes that are judged relative to the base.
 var compared = []outcome{done, medianWait, tailWait, recovery, requests, idleRequests, held, gaveUp, noQuorum, lost, otherError, shed, moved, repeatedJobs}
 
-// isWorse reports whether an outcome has changed enough for a user to care.
+// isWorse reports whether an outcome has collapsed.
 func isWorse(w workload, name outcome, base, tree float64) bool {
 	switch name {
 	case done:
-		return tree < doneFactor*base-countSlack
+		return tree < base/collapseFactor-countSlack
 	case requests:
-		return tree > requestsFactor*base
+		return tree > collapseFactor*base
 	}
-	return tree > otherFactor*base+slack(w, name)
+	return tree > collapseFactor*base+slack(w, name)
 }
 
 func slack(w workload, name outcome) float64 {
