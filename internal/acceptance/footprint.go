@@ -19,6 +19,9 @@ import (
 //
 // The limits hold on a slow machine, because they are counts, and whatever a client repeats
 // periodically is allowed in proportion to the elapsed time.
+//
+// A limit follows the documentation if that guarantees a figure. Otherwise it should allow twice the
+// measured cost, as long as it still detects a collapse, such as one connection for each slot.
 type Footprint struct {
 	Opener quorum.Opener
 	// Server is the address of a server that has never been used, or "" for a local store. Requests

@@ -177,6 +177,7 @@ func TestFastPathsMatchTheModel(t *testing.T) {
 	}
 }
 
+// The counts are exact, because the package documentation guarantees the round trips.
 func TestFastPathRequests(t *testing.T) {
 	t.Parallel()
 	addr := testserver.Consul(t).Addr

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
+// Loaded and After follow the maximum in docs/stores/consul.md.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	node := testserver.Consul(t, testserver.ConsulTokens(management))

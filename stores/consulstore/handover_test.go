@@ -21,6 +21,7 @@ func (l *busyLock) handOver() caller {
 
 // TestContendedLockTakesThreeRequests counts the requests to release, rejoin and acquire, once
 // every client has a session.
+// The package documentation guarantees one round trip for each.
 func TestContendedLockTakesThreeRequests(t *testing.T) {
 	const waiters = 5
 	l := newBusyLock(t, waiters)
@@ -45,6 +46,7 @@ func TestContendedLockTakesThreeRequests(t *testing.T) {
 
 // TestShortQueueIsHandedOverInThreeRequests counts the requests from the release until the successor has
 // the lock, apart from its watch.
+// docs/reference/performance.md guarantees three round trips.
 func TestShortQueueIsHandedOverInThreeRequests(t *testing.T) {
 	l := newBusyLock(t, 1)
 	for round := range 6 {

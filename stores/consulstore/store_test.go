@@ -70,6 +70,7 @@ func TestLockLifecycle(t *testing.T) {
 
 // TestRoundTrips counts the requests of each method. The documentation counts concurrent requests
 // as one round trip.
+// The counts are exact, because the package documentation guarantees the round trips.
 func TestRoundTrips(t *testing.T) {
 	node := testserver.Consul(t)
 	c, requests := countedClient(t, node.Addr)

@@ -26,6 +26,7 @@ func TestValuesExpire(t *testing.T) {
 }
 
 // TestValueRoundTrips checks that reading a value takes one round trip, as does a subsequent write.
+// The counts are exact, because Once guarantees one round trip for a completed job.
 func TestValueRoundTrips(t *testing.T) {
 	t.Parallel()
 	c, requests := countedClient(t, testserver.Consul(t).Addr)

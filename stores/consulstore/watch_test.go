@@ -105,6 +105,7 @@ func TestWatchFailsWhenServerStops(t *testing.T) {
 }
 
 // TestWokenWaiterAcquiresInTwoRoundTrips checks that a woken waiter gets its vote in two round trips.
+// The package documentation guarantees that for Acquire.
 func TestWokenWaiterAcquiresInTwoRoundTrips(t *testing.T) {
 	s, node := fresh(t)
 	var requests atomic.Int64

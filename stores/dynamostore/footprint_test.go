@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum/stores/dynamostore"
 )
 
+// Loaded and After guard the documented limit of 32 concurrent requests, and Free the requests in docs/stores/dynamodb.md.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	server := testserver.Dynalite(t)

@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 
+// docs/stores/etcd.md guarantees one connection, regardless of the load.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{

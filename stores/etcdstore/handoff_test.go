@@ -95,6 +95,7 @@ func turns(t *testing.T, c *clientv3.Client) (keys []string) {
 }
 
 // The release takes one round trip. So does the acquisition, which renews its lease concurrently.
+// docs/reference/performance.md guarantees these two.
 func TestHandoverInShortQueueTakesTwoRoundTrips(t *testing.T) {
 	t.Parallel()
 	for _, clients := range []int{2, 3} {
@@ -130,6 +131,7 @@ func TestHandoverInShortQueueTakesTwoRoundTrips(t *testing.T) {
 }
 
 // A Locker keeps its watch from waiting to releasing, and repeats its ticket, as the store needs.
+// docs/reference/performance.md guarantees two round trips.
 func TestHandoverBetweenLockersTakesTwoRoundTrips(t *testing.T) {
 	t.Parallel()
 	node := testserver.Etcd(t)

@@ -141,6 +141,7 @@ func TestEveryRequestIsLinearizable(t *testing.T) {
 
 // TestRoundTrips lists the requests of each operation. A LeaseGrant or LeaseKeepAlive is usually
 // sent concurrently with another request and adds no round trip.
+// The lists are exact, because the package documentation guarantees the round trips.
 func TestRoundTrips(t *testing.T) {
 	node := testserver.Etcd(t)
 	w, c := wired(t, node)

@@ -23,6 +23,7 @@ func TestValuesExpire(t *testing.T) {
 }
 
 // Reading a value takes one round trip, and so does a subsequent write.
+// The counts are exact, because Once guarantees one round trip for a completed job.
 func TestValueRoundTrips(t *testing.T) {
 	w, c := wired(t, testserver.Etcd(t))
 	s := store(t, c)

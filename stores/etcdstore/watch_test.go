@@ -85,6 +85,7 @@ func TestWatchNotifiesWhenVoteEnds(t *testing.T) {
 
 // The holder's release wakes a waiter once, and the waiter then acquires the lock in two round
 // trips.
+// The package documentation guarantees that for an Acquire without a prediction.
 func TestHandoffTakesOneNotificationAndTwoRoundTrips(t *testing.T) {
 	node, _, s := fresh(t)
 	w, c := wired(t, node)

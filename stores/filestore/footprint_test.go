@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
+// Free is exact, because docs/reference/performance.md guarantees one round trip each to acquire and release.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	dsn := "file:" + newDir(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum/stores/kubestore"
 )
 
+// docs/stores/kubernetes.md guarantees one connection.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	node := testserver.Leases(t)

@@ -85,6 +85,7 @@ func TestLeaseSpecShowsHolder(t *testing.T) {
 
 // TestRoundTrips counts the requests of each method. A read is two concurrent requests, which the
 // documentation counts as one round trip.
+// The counts are exact, because the package documentation guarantees the round trips.
 func TestRoundTrips(t *testing.T) {
 	node := testserver.Leases(t)
 	requests := &counter{}

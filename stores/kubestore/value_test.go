@@ -24,6 +24,7 @@ func TestValuesExpire(t *testing.T) {
 }
 
 // TestValueRoundTrips checks that reading a value takes two round trips, as does a subsequent write.
+// The counts are exact, because the package documentation guarantees them.
 func TestValueRoundTrips(t *testing.T) {
 	requests := &counter{}
 	s := store(t, client(t, testserver.Leases(t), func(rt http.RoundTripper) http.RoundTripper { requests.RoundTripper = rt; return requests }))

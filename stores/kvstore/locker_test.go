@@ -89,6 +89,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
+// The counts are exact, because the package documentation guarantees them.
 func TestUncontendedLockTakesTwoOrThreeRequests(t *testing.T) {
 	for pipeline, want := range map[bool]int64{true: 2, false: 3} {
 		synctest.Test(t, func(t *testing.T) {

@@ -158,6 +158,7 @@ func together(t *testing.T, n int, f func(i int) error) {
 	wg.Wait()
 }
 
+// docs/reference/performance.md guarantees at most 32 requests at a time.
 func TestBurstOfFreeKeysNeedsFewConnections(t *testing.T) {
 	for _, c := range []struct{ latency, within time.Duration }{{23 * ms, 5 * time.Second}, {100 * ms, 15 * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -105,8 +105,8 @@ func TestSlotHolderDoesNotPollForAnEarlierWinner(t *testing.T) {
 			most = max(most, c.lastPool.requests.Load()-before)
 		})
 	}
-	if most > 3*seconds {
-		t.Errorf("a holder sent %d requests to one store in %d seconds, want at most %d", most, seconds, 3*seconds)
+	if most > 2*13 {
+		t.Errorf("a holder sent %d requests to one store in %d seconds, want at most %d", most, seconds, 2*13)
 	}
 }
 

@@ -99,6 +99,7 @@ func TestCommonCallsDoNotNeedTheGeneralFunctions(t *testing.T) {
 	}
 }
 
+// The package documentation guarantees one round trip for each request.
 func TestContendedBatchTakesOneRoundTrip(t *testing.T) {
 	_, schema, _ := fresh(t)
 	s, count := counted(t, schema)

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
+// The connections follow docs/stores/postgresql.md. Free guards the documented round trip of each request.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	most := max(16, 4*runtime.GOMAXPROCS(0)) + 2 // the pool, the listener and the check for a failover

@@ -306,6 +306,7 @@ func roundTrips(t *testing.T) (acquire, rejected, extend, release int32) {
 }
 
 // A release wakes the waiter once, and the waiter acquires the lock in one round trip.
+// docs/reference/performance.md guarantees two round trips for the whole handover.
 func TestHandoffTakesOneWakeupAndOneRoundTrip(t *testing.T) {
 	holder, schema, _ := fresh(t)
 	s, count := counted(t, schema)

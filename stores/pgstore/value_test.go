@@ -44,6 +44,7 @@ func complete(t testing.TB, s *pgstore.Store, r quorum.Request) {
 }
 
 // Skipping a completed job takes one request.
+// The documentation of Once guarantees that.
 func TestOnceIsOneRoundTrip(t *testing.T) {
 	_, schema, p := fresh(t)
 	s, count := counted(t, schema)

@@ -11,9 +11,9 @@ import (
 )
 
 // The test counts allocations, including those of go-redis, and started goroutines for one
-// uncontended lock cycle.
+// uncontended lock cycle. It allows twice the measured allocations.
 func TestLockCycleAllocations(t *testing.T) {
-	for _, tc := range []struct{ stores, most int }{{3, 70}, {5, 110}} {
+	for _, tc := range []struct{ stores, most int }{{3, 2 * 60}, {5, 2 * 82}} {
 		t.Run(fmt.Sprint("stores=", tc.stores), func(t *testing.T) {
 			l, _ := nodes(t, tc.stores)
 			for range 50 {

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum/stores/redisstore"
 )
 
+// The connections follow docs/stores/redis.md. Free guards the documented round trip to acquire and to release.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{

@@ -50,6 +50,7 @@ func TestReleaseNotifiesNextWaiter(t *testing.T) {
 }
 
 // The server's cost of a handoff must not grow with the number of waiters.
+// docs/reference/performance.md guarantees two notifications per server.
 func TestHandoffCostIsIndependentOfWaiters(t *testing.T) {
 	c := client(t, testserver.Redis(t).Addr)
 	holder := queueRequest("k", owner(), 1)

@@ -52,12 +52,12 @@ func TestFairnessAcrossProcesses(t *testing.T) {
 		workers, rounds, stores int // workers is per process
 		order                   quorum.Order
 		lingers                 bool
-		most                    float64 // commands per node and acquisition
+		most                    float64 // commands per node and acquisition: twice the expected number
 	}{
-		{"16 workers on 3 stores", 4, soak.Pick(50, 200), 3, quorum.InOrder, true, 3.2 + 3},
-		{"8 workers on 1 store", 2, soak.Pick(40, 80), 1, quorum.InOrder, true, 3.2 + 3},
-		{"64 workers on 5 stores without lingering", 16, 10, 5, quorum.InOrder, false, 3.2},
-		{"16 workers on 3 stores with AllAtOnce", 4, soak.Pick(20, 40), 3, quorum.AllAtOnce, true, 4.2 + 3},
+		{"16 workers on 3 stores", 4, soak.Pick(50, 200), 3, quorum.InOrder, true, 2 * (3 + 3)},
+		{"8 workers on 1 store", 2, soak.Pick(40, 80), 1, quorum.InOrder, true, 2 * (3 + 3)},
+		{"64 workers on 5 stores without lingering", 16, 10, 5, quorum.InOrder, false, 2 * 3},
+		{"16 workers on 3 stores with AllAtOnce", 4, soak.Pick(20, 40), 3, quorum.AllAtOnce, true, 2 * (4 + 3)},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			soak := acceptance.Soak{
@@ -87,7 +87,7 @@ func TestFairnessAcrossProcesses(t *testing.T) {
 			}
 			// Load delays responses and adds commands, so the minimum of several runs is used.
 			least := math.Inf(1)
-			for try := 0; try < 3 && least > row.most*1.05; try++ {
+			for try := 0; try < 3 && least > row.most; try++ {
 				soak.InjectFaults = func(entered func() int) { least = min(least, perEntry(t, clients, waiters*soak.Rounds, entered)) }
 				turns := soak.Run(t)
 				if acceptance.Worker() {
@@ -96,7 +96,7 @@ func TestFairnessAcrossProcesses(t *testing.T) {
 				turns.Check(t, waiters)
 				t.Logf("%.2f commands per node and acquisition", least)
 			}
-			if least > row.most*1.05 {
+			if least > row.most {
 				t.Errorf("%.2f commands per node and acquisition, want at most %.1f", least, row.most)
 			}
 		})

@@ -148,6 +148,7 @@ func TestTokensIncreaseAcrossOverlappingQuorums(t *testing.T) {
 	}
 }
 
+// The counts are exact, because the package documentation guarantees them.
 func TestAcquireTakesOneCallPerNode(t *testing.T) {
 	s := newSet(t, 3)
 	l := s.InitLocker(longTimeout)

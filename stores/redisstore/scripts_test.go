@@ -116,6 +116,7 @@ func TestScriptsOfAnotherProcessAreNotRun(t *testing.T) {
 
 // TestOneCommandPerOperation counts the commands that are sent once the scripts are
 // loaded.
+// The package documentation guarantees one script call for each operation.
 func TestOneCommandPerOperation(t *testing.T) {
 	c := client(t, testserver.Redis(t).Addr)
 	s := store(t, c)

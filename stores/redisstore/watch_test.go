@@ -148,6 +148,7 @@ func TestWatchNotifiesWhenVoteEnds(t *testing.T) {
 	}
 }
 
+// docs/stores/redis.md guarantees one connection for notifications.
 func TestWatchesShareOneConnection(t *testing.T) {
 	c := client(t, testserver.Redis(t).Addr)
 	s := store(t, c)

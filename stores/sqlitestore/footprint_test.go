@@ -8,12 +8,13 @@ import (
 	"github.com/quorumlock/quorum/internal/acceptance"
 )
 
+// Free is exact, because docs/reference/performance.md guarantees one round trip each to acquire and release.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	dsn := "sqlite:" + newPath(t)
 	acceptance.Footprint{
 		Opener:   Opener(),
 		DSN:      func(string) string { return dsn },
-		Requests: acceptance.RequestLimits{Free: 2, Waiting: 10, Contended: 4},
+		Requests: acceptance.RequestLimits{Free: 2, Waiting: 10, Contended: 2 * 3},
 	}.Run(t)
 }

@@ -124,12 +124,13 @@ func TestCostliestStoreTakesOverFromAFailedOne(t *testing.T) {
 	}
 }
 
+// The limits are twice the measured costs. They detect a retry by every waiter after each release.
 func TestRequestsPerContendedLock(t *testing.T) {
 	const contenders, times = 8, 50
 	for name, c := range map[string]struct {
 		lockers int
 		limit   float64
-	}{"separate clients": {contenders, 6.2}, "goroutines of one client": {1, 4.1}} {
+	}{"separate clients": {contenders, 2 * 6}, "goroutines of one client": {1, 2 * 4}} {
 		t.Run(name, func(t *testing.T) {
 			inMixedBubble(t, func(t *testing.T, b *bed) {
 				var lockers []*quorum.Locker

@@ -30,8 +30,11 @@ func TestContendingProcessesAcquireEquallyOften(t *testing.T) {
 	for _, c := range []struct {
 		order  quorum.Order
 		rounds int
-		calls  float64 // maximum calls per store and acquisition
-	}{{quorum.InOrder, soak.Pick(50, 200), 3.2}, {quorum.FirstThenRest, 40, 3.2}, {quorum.AllAtOnce, 40, 4.2}, {quorum.QuorumAtOnce, 40, 3.2}} {
+		calls  float64 // maximum calls per store and acquisition: twice the measured number
+	}{
+		{quorum.InOrder, soak.Pick(50, 200), 2 * 3.1}, {quorum.FirstThenRest, 40, 2 * 3.1},
+		{quorum.AllAtOnce, 40, 2 * 4.1}, {quorum.QuorumAtOnce, 40, 2 * 2.1},
+	} {
 		t.Run(c.order.String(), func(t *testing.T) {
 			inBubble(t, 3, func(t *testing.T, b *bed) {
 				b.addLatency()

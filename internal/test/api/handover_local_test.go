@@ -153,6 +153,7 @@ func (b *pipedBed) circulate(l *quorum.Locker) (locks *atomic.Int64, stop func()
 }
 
 // wantOneTripPerHandover checks the rate and the cost of the next 50 locks of circulate.
+// Both are exact, because docs/reference/performance.md guarantees one round trip, to a quorum of the stores.
 func (b *pipedBed) wantOneTripPerHandover(locks *atomic.Int64) {
 	b.t.Helper()
 	const want, callsPerLock = 50, 4 // an acquisition and a release in two stores
@@ -163,6 +164,7 @@ func (b *pipedBed) wantOneTripPerHandover(locks *atomic.Int64) {
 	}
 }
 
+// docs/reference/performance.md guarantees one round trip for a free lock.
 func TestFreeKeyTakesOneRoundTripAgainAfterContention(t *testing.T) {
 	inPipedBubble(t, func(t *testing.T, b *pipedBed) {
 		l, other := b.connect(), b.connect()

@@ -183,6 +183,7 @@ func checkRotation(t *testing.T, holders []int, processes int) {
 	}
 }
 
+// docs/reference/performance.md guarantees one round trip after a short hold.
 func TestHandoverBetweenProcessesTakesOneRoundTrip(t *testing.T) {
 	for _, processes := range []int{4, 8, 64} {
 		t.Run(fmt.Sprint(processes, " processes"), func(t *testing.T) {
@@ -195,6 +196,7 @@ func TestHandoverBetweenProcessesTakesOneRoundTrip(t *testing.T) {
 	}
 }
 
+// docs/design/README.md guarantees two round trips for an ordinary handover.
 func TestHandoverWithoutLingeringTakesTwoRoundTrips(t *testing.T) {
 	for name, declares := range map[string]bool{"a store cannot linger": false, "the stores ignore Linger": true} {
 		t.Run(name, func(t *testing.T) {

@@ -182,6 +182,7 @@ func TestFailedTryAcquireLeavesNoLocalState(t *testing.T) {
 	})
 }
 
+// The figures are exact, because docs/reference/performance.md guarantees the round trips of each order.
 func TestRoundTripsPerQueryOrder(t *testing.T) {
 	for _, tc := range []struct {
 		order quorum.Order

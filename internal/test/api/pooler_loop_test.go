@@ -93,6 +93,7 @@ func TestDirectClientsDoNotStarveALoopBehindAPooler(t *testing.T) {
 	}
 }
 
+// The count is exact, because a poll that does not request the vote takes only one more request.
 func TestPollBehindAPoolerAcquiresAFreeLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := newPoolerServer()

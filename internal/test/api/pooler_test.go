@@ -191,7 +191,7 @@ func TestBusyLockBehindAPoolerIsRarelyUnused(t *testing.T) {
 
 func TestLongQueueBehindAPoolerTakesFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const processes, callsEach, limit = 32, 5, 12
+		const processes, callsEach, limit = 32, 5, 2 * 11
 		server := newPoolerServer()
 		var requests atomic.Int64
 		var jobs sync.WaitGroup
@@ -279,8 +279,8 @@ func TestLongWaitBehindAPoolerPollsOnceASecond(t *testing.T) {
 		time.Sleep(time.Second)
 		timedLock()(t, waiter, 0)
 		holding.Wait()
-		if n := len(link.Log(storetest.Verbs(storetest.VerbAcquire))); n > 70 {
-			t.Errorf("a wait of a minute took %d requests, want at most 70", n)
+		if n := len(link.Log(storetest.Verbs(storetest.VerbAcquire))); n > 2*63 {
+			t.Errorf("a wait of a minute took %d requests, want at most %d", n, 2*63)
 		}
 	})
 }

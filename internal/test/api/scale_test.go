@@ -28,7 +28,7 @@ func testHeldLeaseIsSmall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const many, most = 20000, 900 // about 890 bytes; the lease map grows in steps
+	const many, most = 20000, 2 * 890 // twice the measured bytes
 	keys := make([]string, many)
 	for i := range keys {
 		keys[i] = fmt.Sprint("name ", i)

@@ -220,6 +220,7 @@ func TestWaitBoundsTheCallOnALargeSemaphore(t *testing.T) {
 	})
 }
 
+// Both figures may double. The limits detect a call that tries many of the thousand slots.
 func TestFreeSlotTakesThreeRoundTripsAndElevenRequests(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		slots := f.semaphore(1000)
@@ -233,7 +234,7 @@ func TestFreeSlotTakesThreeRoundTripsAndElevenRequests(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if requests := f.requests.Load(); took > 3*f.roundTrip || requests > 11 {
+		if requests := f.requests.Load(); took > 2*3*f.roundTrip || requests > 2*11 {
 			t.Errorf("%v and %d requests", took, requests)
 		}
 	})

@@ -98,6 +98,7 @@ func TestNewRunIDIsARestart(t *testing.T) {
 	}
 }
 
+// docs/reference/performance.md guarantees a constant cost for any number of readers.
 func TestAdmittingReaderCostsTheSameInAnyQueue(t *testing.T) {
 	commandsPerReader := func(n int) int {
 		m, c, _ := embedded(t)

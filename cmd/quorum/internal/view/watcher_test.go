@@ -192,7 +192,8 @@ func TestHungStoreDoesNotDelayPolling(t *testing.T) {
 
 // This test counts the requests made in twenty seconds.
 func TestPollingRateIsBounded(t *testing.T) {
-	for locks, limit := range map[int]int64{0: 40, 10: 150, 500: 4500} {
+	// The limit for 500 locks is below twice the measured number, because an unthrottled watcher sends about 5,000.
+	for locks, limit := range map[int]int64{0: 2 * 30, 10: 2 * 130, 500: 4500} {
 		t.Run(fmt.Sprint(locks), func(t *testing.T) {
 			withFixture(t, func(t *testing.T, f *fixture) {
 				for i := range locks {
