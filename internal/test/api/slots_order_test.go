@@ -221,7 +221,7 @@ func TestWaitBoundsTheCallOnALargeSemaphore(t *testing.T) {
 }
 
 // Both figures may double. The limits detect a call that tries many of the thousand slots.
-func TestFreeSlotTakesThreeRoundTripsAndElevenRequests(t *testing.T) {
+func TestFreeSlotOfALargeSemaphoreTakesFewRequests(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		slots := f.semaphore(1000)
 		var took time.Duration
