@@ -13,14 +13,14 @@ import (
 type Member struct {
 	List    string   // a digest of the member's list of partitions
 	ID      string   // empty while the member is joining or leaving
-	Total   int      // the length of the list; 0 without an ID, and for members of earlier releases
+	Total   int      // the length of the list; 0 without an ID
 	Owned   *big.Int // bit i is set if the member owns partition i
 	Process string   // see [Process]
 }
 
-// memberLabel matches "LIST.ID.OWNED (PROCESS)", where ID may end with "NUM" and the total in base32. It
+// memberLabel matches "LIST.ID.OWNED (PROCESS)", where ID is empty or ends with "NUM" and the total in base32. It
 // is strict because most messages lack the key, so only the form distinguishes these labels from others.
-var memberLabel = regexp.MustCompile(`^([\w-]{8})\.([0-9a-f]{11}[A-Z2-7]{5}(?:NUM([A-Z2-7]{2})|[A-Z2-7]{5}))?\.([\w-]*) \((.*)\)$`)
+var memberLabel = regexp.MustCompile(`^([\w-]{8})\.([0-9a-f]{11}[A-Z2-7]{5}NUM([A-Z2-7]{2}))?\.([\w-]*) \((.*)\)$`)
 
 // ParseMember decodes the label of a group member, and reports whether label is one.
 func ParseMember(label string) (Member, bool) {

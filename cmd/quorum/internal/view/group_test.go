@@ -12,7 +12,6 @@ func TestGroupCountsPartitionsWithoutAnOwner(t *testing.T) {
 	const (
 		first  = "qxqupzGk.1a2bf6f5856FKJQYNUMAI."
 		second = "qxqupzGk.1a2bf6f5857FKJQYNUMAI."
-		old    = "qxqupzGk.1a2bf6f5858FKJQYL7NZZ."
 	)
 	for name, tc := range map[string]struct {
 		labels  []string // oldest first
@@ -23,8 +22,7 @@ func TestGroupCountsPartitionsWithoutAnOwner(t *testing.T) {
 		"last ones unowned": {[]string{first + "Dw", "qxqupzGk.."}, 2, "4 with an owner, 4 without"},
 		"label changing":    {[]string{first + "_w", first + "AQ"}, 1, "1 with an owner, 7 without"},
 		"member leaving":    {[]string{first + "Dw", "qxqupzGk..8A"}, 2, "8 with an owner, 0 without"},
-		"mixed releases":    {[]string{old + "Dw", second + "EA"}, 2, "5 with an owner, 3 without"},
-		"earlier release":   {[]string{old + "Dw"}, 1, "4 with an owner; the total is unknown"},
+		"no active member":  {[]string{"qxqupzGk..Dw"}, 1, "4 with an owner; the total is unknown"},
 		"different lists":   {[]string{first + "Dw", "AAAAAAAA.1a2bf6f5857FKJQYNUMAJ.8A"}, 2, "different lists"},
 		"other holder":      {[]string{first + "Dw", "an operator"}, 1, "4 with an owner, 4 without"},
 	} {
