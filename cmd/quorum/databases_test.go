@@ -166,7 +166,7 @@ func TestStatusTellsARestartedServerFromANewOne(t *testing.T) {
 	run(t, set, "run", "--call-limit", "3s", "job", "--", "true").expect(0)
 	server.Restart()
 	for _, r := range []*running{status(), status("job")} {
-		r.output("in quarantine for ")
+		r.output("quarantined for another ")
 	}
 	doctor, top := run(t, set, "doctor", "--call-limit", "10s"), run(t, set, "top", "--call-limit", "10s")
 	for _, r := range []*running{status(), status("job"), doctor, top} {

@@ -152,13 +152,13 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 		findings = append(findings, finding{severity: warning, text: text})
 	}
 	findings = append(findings, s.longHoldFindings(ctx, list)...)
-	words := s.statusWording(ctx, view.Terminal{}, last)
+	restarted := s.restarted(ctx, last)
 	for k, store := range last.Stores {
 		listed := list.Stores[k].Err
 		if expired && failure.Of(listed) == failure.Timeout {
 			listed = &displayError{listed, "timed out after " + view.Time(timeout) + "; " + scanTimeoutAdvice}
 		}
-		findings = append(findings, storeFindings(words, last, store, members[k], samples[k], listed)...)
+		findings = append(findings, storeFindings(last, restarted, store, members[k], samples[k], listed)...)
 		if text := s.handoverHint(ctx, store, members[k]); text != "" {
 			findings = append(findings, hintFinding(store.Name, text))
 		}
@@ -228,7 +228,7 @@ func (s *session) longHoldFindings(ctx context.Context, list *view.Scan) (all []
 }
 
 func votingFinding(status *quorum.Status) finding {
-	f, spare := finding{severity: healthy, text: "quorum available"}, view.Terminal{}.Spare(status)
+	f, spare := finding{severity: healthy, text: "quorum available"}, view.Spare(status)
 	switch {
 	case status.LocksOnly:
 		return finding{severity: problem, text: spare}
@@ -244,15 +244,15 @@ func votingFinding(status *quorum.Status) finding {
 }
 
 // storeFindings returns the findings for one store of a set. listed is the error from listing its keys.
-func storeFindings(words view.Wording, set *quorum.Status, status quorum.StoreStatus, store quorum.Store, samples []sample, listed error) (all []finding) {
+func storeFindings(set *quorum.Status, restarted bool, status quorum.StoreStatus, store quorum.Store, samples []sample, listed error) (all []finding) {
 	add := func(s severity, format string, args ...any) {
 		all = append(all, finding{severity: s, store: status.Name, text: fmt.Sprintf(format, args...)})
 	}
 	switch {
 	case status.Err != nil:
-		all = append(all, finding{severity: problem, store: status.Name, text: view.DescribeStore(words, set, status), kind: view.KindOf(status)})
+		all = append(all, finding{severity: problem, store: status.Name, text: view.DescribeStore(set, status, restarted), kind: view.KindOf(status)})
 	case !view.Votes(status):
-		all = append(all, finding{severity: warning, store: status.Name, text: view.DescribeStore(words, set, status), kind: view.KindOf(status)})
+		all = append(all, finding{severity: warning, store: status.Name, text: view.DescribeStore(set, status, restarted), kind: view.KindOf(status)})
 	case status.ValuesErr != nil:
 		all = append(all, finding{severity: warning, store: status.Name, text: view.ValuesText(status), kind: failure.Of(status.ValuesErr)})
 	}

@@ -28,8 +28,7 @@ func newList() *cobra.Command {
 of votes. A key with too few votes is not counted as held: either a failed attempt left
 the votes, or the stores with the remaining votes did not respond.
 
-Scripts should use --json. If the output is not a terminal, the columns and state words
-do not change between releases.
+Scripts should use --json.
 
 Exit codes:
   0    the list is complete, or was truncated at --max
@@ -61,7 +60,7 @@ Exit codes:
 			if asJSON {
 				err = printListJSON(cmd.OutOrStdout(), list.Listing)
 			} else {
-				err = printList(cmd.OutOrStdout(), wordingFor(cmd.OutOrStdout()), list.Listing)
+				err = printList(cmd.OutOrStdout(), list.Listing)
 			}
 			if err != nil {
 				return err
@@ -110,13 +109,13 @@ func listResult(list *quorum.Listing, limit int, stderr io.Writer) error {
 }
 
 // printList prints the table of locks.
-func printList(w io.Writer, words view.Wording, list *quorum.Listing) error {
+func printList(w io.Writer, list *quorum.Listing) error {
 	locks := view.Locks(list)
 	if len(locks) == 0 {
-		return printLines(w, words.NoLocks(list))
+		return printLines(w, view.NoLocks(list))
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, words.KeyColumn()+"\tHOLDER\tMODE\tTOKEN\tLEFT\tVOTES")
+	fmt.Fprintln(table, "KEY\tHOLDER\tMODE\tTOKEN\tLEFT\tVOTES")
 	for _, status := range locks {
 		for _, h := range view.VotesByOwner(status) {
 			holder, votes := cmp.Or(view.Label(h.Label), "owner "+h.Owner), fmt.Sprintf("%d of %d", len(h.Stores), len(status.Stores))
@@ -124,7 +123,7 @@ func printList(w io.Writer, words view.Wording, list *quorum.Listing) error {
 				holder = "membership change marker: " + holder
 			}
 			if status.Verdict == quorum.VerdictUnknown {
-				votes += ", " + words.Unknown()
+				votes += ", state unknown"
 			} else if !h.Held {
 				votes += ", not locked"
 			}

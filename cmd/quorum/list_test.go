@@ -16,7 +16,7 @@ func TestChangeMarkersAreNotCountedAsLocks(t *testing.T) {
 	stores := []quorum.StoreStatus{{Name: "a", State: quorum.State{Holders: []quorum.Holder{{Owner: "o", Label: "moved (vm pid 1)"}}}}}
 	list := &quorum.Listing{Complete: true, Names: []*quorum.Status{{Key: core.MarkerPrefix + "x", Verdict: quorum.VerdictHeld, Owner: "o", Stores: stores}}}
 	var out strings.Builder
-	if err := printList(&out, view.Terminal{}, list); err != nil || !strings.Contains(out.String(), "membership change marker") {
+	if err := printList(&out, list); err != nil || !strings.Contains(out.String(), "membership change marker") {
 		t.Errorf("list printed %q, %v", out.String(), err)
 	}
 	if held := view.CountHeld(list); held != 0 {
@@ -26,7 +26,7 @@ func TestChangeMarkersAreNotCountedAsLocks(t *testing.T) {
 
 func TestListShowsSharedHoldersAndHonorsLimits(t *testing.T) {
 	set := stores(t)
-	run(t, set, "list").expect(0).output("no lock is held")
+	run(t, set, "list").expect(0).output("no locks are held")
 	hold(t, set, "report", "--shared", "--label", "one")
 	hold(t, set, "report", "--shared", "--label", "two")
 	hold(t, set, "other")

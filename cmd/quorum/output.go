@@ -49,14 +49,6 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// wordingFor returns the wording of status and list for their standard output.
-func wordingFor(stdout io.Writer) view.Wording {
-	if isTerminal(stdout) {
-		return view.Terminal{}
-	}
-	return view.Piped{}
-}
-
 // printLines prints the lines that are not empty.
 func printLines(w io.Writer, lines ...string) error {
 	for _, line := range lines {

@@ -40,8 +40,7 @@ once it can vote and its values, including completed --once jobs, have been rest
 It lists the locks for up to five minutes, and fails if it cannot check them all.
 Before you restart the next server, wait for this to succeed: quorum status --spare 1
 
-Scripts should use the exit code or --json. If the output is not a terminal, the verdict,
-columns and state words do not change between releases.
+Scripts should use the exit code or --json.
 
 Exit codes:
   0    a quorum is available; with KEY, the lock is free
@@ -156,12 +155,12 @@ func (s *session) showStatus(ctx context.Context, key string, wait time.Duration
 	if asJSON {
 		err = printJSON(stdout, status, used, done)
 	} else {
-		err = printTable(stdout, s.statusWording(ctx, wordingFor(stdout), status), status, used, done)
+		err = printTable(stdout, status, used, done, s.restarted(ctx, status))
 	}
 	if err == nil && !asJSON {
 		err = s.showGroup(ctx, stdout, status)
 	}
-	if err == nil && !asJSON && isTerminal(stdout) {
+	if err == nil && !asJSON {
 		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote([]*quorum.Status{status}, 0))
 	}
 	if err != nil {
@@ -176,31 +175,28 @@ func (s *session) showStatus(ctx context.Context, key string, wait time.Duration
 	return status, s.unknownStatusError(ctx, status, stderr)
 }
 
-// statusWording adapts words to the set. If all stores are quarantined, it asks them whether they can be new.
-func (s *session) statusWording(ctx context.Context, words view.Wording, status *quorum.Status) view.Wording {
-	if view.AllQuarantined(status.Stores) && s.wasUsed(ctx) {
-		return view.UsedSet{Wording: words}
-	}
-	return words
+// restarted reports whether all stores are quarantined although they are not new.
+func (s *session) restarted(ctx context.Context, status *quorum.Status) bool {
+	return view.AllQuarantined(status.Stores) && s.wasUsed(ctx)
 }
 
 // printTable prints the status of a key.
-func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slots, done []string) error {
+func printTable(w io.Writer, status *quorum.Status, used slots, done []string, restarted bool) error {
 	fmt.Fprintf(w, "%s: %s\n", view.Printable(status.Key), status.Verdict)
 	if used.Count > 0 {
 		if err := printSlots(w, status.Key, used); err != nil {
 			return err
 		}
-		return printLines(w, words.Spare(status))
+		return printLines(w, view.Spare(status))
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "STORE\tHOLDER\tTOKEN\tLEFT")
 	for _, s := range status.Stores {
 		switch {
 		case s.Err != nil:
-			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, words.State(s))
+			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, view.StoreState(s))
 		case s.State.Quarantine || !view.Votes(s):
-			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, view.DescribeStore(words, status, s))
+			fmt.Fprintf(table, "%s\t%s\t\t\n", s.Name, view.DescribeStore(status, s, restarted))
 		case len(s.State.Holders) == 0:
 			fmt.Fprintf(table, "%s\tfree\t\t\n", s.Name)
 		}
@@ -215,12 +211,12 @@ func printTable(w io.Writer, words view.Wording, status *quorum.Status, used slo
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	printErrors(w, words, status)
+	printErrors(w, status)
 	printValueProblems(w, status)
 	if len(done) > 0 {
-		fmt.Fprintln(w, words.LastTick(view.Printable(done[0])))
+		fmt.Fprintln(w, "last completed tick:", view.Printable(done[0]))
 	}
-	return printLines(w, words.Spare(status))
+	return printLines(w, view.Spare(status))
 }
 
 // holderName returns a holder's label, or its owner digest if it has none.
@@ -239,10 +235,10 @@ func printValueProblems(w io.Writer, status *quorum.Status) {
 }
 
 // printErrors prints errors below the table, where they do not widen its columns.
-func printErrors(w io.Writer, words view.Wording, status *quorum.Status) {
+func printErrors(w io.Writer, status *quorum.Status) {
 	for _, s := range status.Stores {
 		if s.Err != nil {
-			fmt.Fprintf(w, "%s: %s\n", s.Name, view.Diagnose(words, status, s))
+			fmt.Fprintf(w, "%s: %s\n", s.Name, view.Diagnose(status, s, false))
 		}
 	}
 }
@@ -258,9 +254,9 @@ func (s *session) showOverview(ctx context.Context, query statusQuery, stdout, s
 	if query.asJSON {
 		err = printOverviewJSON(stdout, o.status, o.list.Listing)
 	} else {
-		err = printOverview(stdout, s.statusWording(ctx, wordingFor(stdout), o.status), o)
+		err = printOverview(stdout, o, s.restarted(ctx, o.status))
 	}
-	if err == nil && !query.asJSON && isTerminal(stdout) {
+	if err == nil && !query.asJSON {
 		err = printLines(stdout, s.unfinishedChangeNote(ctx), stuckHolderNote(view.Locks(o.list.Listing), s.set.maxTTL))
 	}
 	if err = cmp.Or(err, o.unchecked); err != nil {
@@ -286,23 +282,23 @@ func (s *session) unknownStatusError(ctx context.Context, status *quorum.Status,
 }
 
 // printOverview prints the status of the stores.
-func printOverview(w io.Writer, words view.Wording, o overview) error {
+func printOverview(w io.Writer, o overview, restarted bool) error {
 	status := o.status
-	fmt.Fprintln(w, words.Availability(status))
+	fmt.Fprintln(w, view.Availability(status))
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, store := range status.Stores {
-		fmt.Fprintf(table, "%s\t%s\n", store.Name, view.DescribeStore(words, status, store))
+		fmt.Fprintf(table, "%s\t%s\n", store.Name, view.DescribeStore(status, store, restarted))
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintln(w, words.Held(o.list, view.CanLock(status)))
+	fmt.Fprintln(w, view.HeldSummary(o.list, view.CanLock(status)))
 	printValueProblems(w, status)
 	if !view.CanLock(status) {
 		return nil // already reported on the first line
 	}
 	if o.unchecked != nil {
-		return printLines(w, words.SpareUnknown())
+		return printLines(w, "redundancy unknown: the held locks could not be checked")
 	}
-	return printLines(w, words.Spare(status))
+	return printLines(w, view.Spare(status))
 }

@@ -92,7 +92,7 @@ func estimateSlots(count *quorum.Status) (used slots) {
 // printSlots prints the holder of each slot and the number of waiters.
 func printSlots(w io.Writer, key string, used slots) error {
 	summary := fmt.Sprintf("%d of %d slots are held", used.Held, used.Count)
-	if !isTerminal(w) || used.Holders == nil { // scripts may parse the line
+	if used.Holders == nil {
 		summary += fmt.Sprintf(": see quorum status %s#1 and so on", quote(view.Printable(key)))
 	}
 	fmt.Fprintln(w, summary)

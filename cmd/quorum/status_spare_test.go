@@ -49,7 +49,7 @@ func TestStatusApprovesOnlyWhatItHasChecked(t *testing.T) {
 		"no store may be listed": {
 			size: 3, faults: thrice(denied), query: spare, code: exit.Outage, want: []string{"a, b, c: permission denied", "--spare 1 KEY", "!" + approval, "!" + outage}},
 		"a store fails during the listing": {
-			size: 3, faults: []faults{{emptyPages: crowded, downAtPage: crowded / 2}, slow, slow}, query: spare, code: exit.Outage, want: []string{"a  no answer"}},
+			size: 3, faults: []faults{{emptyPages: crowded, downAtPage: crowded / 2}, slow, slow}, query: spare, code: exit.Outage, want: []string{"a  unreachable"}},
 
 		"one store may not be listed": {size: 3, faults: []faults{denied}, query: spare, want: []string{approval, "!quorum: "}},
 		"one store is crowded":        {size: 3, faults: []faults{slow}, query: spare, want: []string{approval}, maxPages: crowded / 2},
@@ -59,7 +59,7 @@ func TestStatusApprovesOnlyWhatItHasChecked(t *testing.T) {
 			size: 3, faults: []faults{{down: anyKey}, slow, slow}, query: spare, code: exit.Outage, want: []string{"stops locking"}, maxPages: crowded / 2},
 		"no spare is required":       {size: 3, faults: thrice(slow), query: statusQuery{checksSpare: true}, maxPages: crowded / 2},
 		"a key needs no listing":     {size: 3, faults: thrice(denied), query: statusQuery{key: "job", checksSpare: true, spare: 1}, want: []string{approval}},
-		"the count times out":        {size: 3, faults: thrice(slow), want: []string{"not known which locks are held: ", "timed out after 3s", "!" + outage}, maxPages: crowded / 2},
+		"the count times out":        {size: 3, faults: thrice(slow), want: []string{"cannot list locks: ", "timed out after 3s", "!" + outage}, maxPages: crowded / 2},
 		"the count is not allowed":   {size: 3, faults: thrice(denied), want: []string{"permission denied", "!" + outage}},
 		"the count during an outage": {size: 3, faults: []faults{{down: anyKey}, {down: anyKey}}, code: exit.Outage, want: []string{outage}},
 	} {

@@ -128,12 +128,8 @@ func (w *Watcher) pollStores(ctx context.Context) {
 	if _, err := locker.Inspect(ctx, ""); !errors.As(err, &need) { // an empty key fails without I/O, and the error has the quorum size
 		need.Need = 1
 	}
-	var words Wording = Terminal{}
 	restarted := AllQuarantined(status.Stores) && w.WasUsed != nil && w.WasUsed(ctx)
-	if restarted {
-		words = UsedSet{words}
-	}
-	stores, spare := newStores(words, status), words.Spare(status)
+	stores, spare := newStores(status, restarted), Spare(status)
 	switch {
 	case CanLock(status):
 	case HasMismatch(status.Stores): // other clients may still have a quorum
