@@ -17,7 +17,6 @@ import (
 type changeSearch struct {
 	changeScope
 	bugs     core.Bugs
-	omitted  core.ChangeBugs
 	rules    [2]*core.Rule // of the old and the new set
 	hasher   worldHasher
 	seen     map[uint64]struct{}
@@ -47,8 +46,8 @@ type changeEvent struct {
 }
 
 // searchChange visits every state of a scope, or stops at the first unsafe one.
-func searchChange(scope changeScope, bugs core.Bugs, omitted core.ChangeBugs) *changeSearch {
-	s := &changeSearch{changeScope: scope, bugs: bugs, omitted: omitted, seen: map[uint64]struct{}{}}
+func searchChange(scope changeScope, bugs core.Bugs) *changeSearch {
+	s := &changeSearch{changeScope: scope, bugs: bugs, seen: map[uint64]struct{}{}}
 	s.rules = [2]*core.Rule{s.tabulate(from), s.tabulate(to)}
 	s.frontier = []searchNode{{world: s.initial()}}
 	for len(s.frontier) > 0 && s.violation == nil {
@@ -179,7 +178,7 @@ func (s *changeSearch) start(w changeWorld, kind commandKind, visit visitFunc) {
 	cfg := core.SetChangeConfig{
 		Old: s.rules[0], New: s.rules[1], OldStores: s.old, NewStores: s.new, From: from, Joint: joint, To: to, Until: core.ChangeDone,
 		Request: core.Request{MaxTTL: worldTTL}, CallLimit: worldTick, Nonce: uint32(2*w.spent.runs+oneIf(w.spent.undone)) << 16,
-		Bugs: s.bugs, ChangeBugs: s.omitted,
+		Bugs: s.bugs,
 	}
 	what := "start change"
 	switch kind {

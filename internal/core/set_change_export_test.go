@@ -36,7 +36,7 @@ func (n *Nonces) Rename(sets Fingerprints) Fingerprints {
 	if sets.stamp() == 0 {
 		return sets
 	}
-	return withStamp(sets.Of[0], n.rename(sets.stamp())) // the joint sets of tests are smaller than their derived fingerprints
+	return withStamp(sets.of[0], n.rename(sets.stamp())) // the joint sets of tests are smaller than their derived fingerprints
 }
 
 // WriteState hashes the state of a change, apart from its configuration. Times become ages of at most MaxTTL.
@@ -59,7 +59,7 @@ func (c *SetChange) WriteState(h *maphash.Hash, now clock.Instant, nonces *Nonce
 		if o.first.Committed() {
 			o.first = nonces.Rename(o.first)
 		} else {
-			o.first = Fingerprints{N: min(o.first.N, 1)}
+			o.first = Fingerprints{n: min(o.first.n, 1)}
 		}
 		if !p.wait.joined.Has(i) {
 			*o = observation{first: o.first}

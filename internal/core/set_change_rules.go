@@ -1,7 +1,7 @@
 package core
 
 // This file states why a [SetChange] is safe. Each rule names the functions that implement it and the
-// injected bugs that omit it. TestEachChangeRuleHasAnEffect has a case for each of the [ChangeBugs].
+// injected bugs that omit it. TestEachChangeRuleHasAnEffect has a case for each of those that no other test detects.
 //
 // A run of the change repeatedly surveys which sets the stores serve, and then updates some of them. An
 // update applies only if the store still serves the sets that the survey showed. However, a survey is not

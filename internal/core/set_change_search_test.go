@@ -32,7 +32,7 @@ func TestChangeExhaustive(t *testing.T) {
 			if scope.large && soak.Pick(true, false) {
 				t.Skip("set QUORUM_SOAK=1 to search this scope")
 			}
-			s := searchChange(scope, 0, 0)
+			s := searchChange(scope, 0)
 			t.Logf("%d states; %d more are excluded by assumption A13", len(s.seen), s.excluded)
 			if s.violation != nil {
 				t.Fatalf("leases of both sets may be valid after these events:%s", s.counterexample())
@@ -66,20 +66,19 @@ var changeScopes = map[string]changeScope{
 
 func TestChangeSearchDetectsInjectedBugs(t *testing.T) {
 	for name, c := range map[string]struct {
-		scope   changeScope
-		bugs    core.Bugs
-		omitted core.ChangeBugs
+		scope changeScope
+		bugs  core.Bugs
 	}{
-		"no wait":               {changeScopes["4 stores, an abandon or a reversal"], core.BugChangeNoWait, 0},
-		"restore without stamp": {changeScopes["2 stores, two leftover requests"], 0, core.BugRestoreWithoutStamp},
-		"new stamp keeps wait":  {changeScopes["2 stores, two leftover requests"], 0, core.BugNewStampKeepsWait},
-		"permission kept":       {changeScopes["2 stores, a leftover command"], 0, core.BugPermissionKept},
+		"no wait":               {changeScopes["4 stores, an abandon or a reversal"], core.BugChangeNoWait},
+		"restore without stamp": {changeScopes["2 stores, two leftover requests"], core.BugRestoreWithoutStamp},
+		"new stamp keeps wait":  {changeScopes["2 stores, two leftover requests"], core.BugNewStampKeepsWait},
+		"permission kept":       {changeScopes["2 stores, a leftover command"], core.BugPermissionKept},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.scope.large && soak.Pick(true, false) {
 				t.Skip("set QUORUM_SOAK=1 to search this scope")
 			}
-			s := searchChange(c.scope, c.bugs, c.omitted)
+			s := searchChange(c.scope, c.bugs)
 			if s.violation == nil {
 				t.Fatalf("the bug is not detected in %d states", len(s.seen))
 			}
@@ -120,7 +119,7 @@ func TestEachChangeRuleHasAnEffect(t *testing.T) {
 	stamp := func(bits uint64) core.Fingerprints { return core.FingerprintsOf(joint, joint^0x55555555<<32^bits) } // odd ones are committed
 	joining, joined, opened, done := core.FingerprintsOf(from, joint), core.FingerprintsOf(joint), core.FingerprintsOf(joint, to), core.FingerprintsOf(to)
 	for name, c := range map[string]struct {
-		bug    core.ChangeBugs
+		bug    core.Bugs
 		until  core.ChangeStage
 		stores core.Fingerprints
 		holds  func(*ruleScript) bool
@@ -200,7 +199,7 @@ func TestEachChangeRuleHasAnEffect(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, bugs := range []core.ChangeBugs{0, c.bug} {
+			for _, bugs := range []core.Bugs{0, c.bug} {
 				s := &ruleScript{bugs: bugs, work: map[core.ChangeWork]int{}}
 				s.setAll(c.stores)
 				s.start(c.until)
@@ -215,7 +214,7 @@ func TestEachChangeRuleHasAnEffect(t *testing.T) {
 // ruleScript runs a change between two disjoint sets of three stores, one task at a time.
 type ruleScript struct {
 	*core.SetChange
-	bugs     core.ChangeBugs
+	bugs     core.Bugs
 	now      clock.Instant
 	sets     [6]core.Fingerprints
 	down     core.Mask
@@ -231,7 +230,7 @@ func (s *ruleScript) setAll(sets core.Fingerprints) {
 
 func (s *ruleScript) start(until core.ChangeStage) {
 	cfg := transitions[1].config(until, 0)
-	cfg.Nonce, cfg.ChangeBugs = 1000*uint32(until), s.bugs
+	cfg.Nonce, cfg.Bugs = 1000*uint32(until), s.bugs
 	s.SetChange = core.NewSetChange(cfg)
 	s.Start(s.now)
 }

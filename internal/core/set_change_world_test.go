@@ -218,7 +218,8 @@ func (h *worldHasher) add(small ...int) {
 }
 
 func (h *worldHasher) addSets(s core.Fingerprints) {
-	maphash.WriteComparable(&h.Hash, h.nonces.Rename(s).Of)
+	stored, _ := h.nonces.Rename(s).Stored()
+	maphash.WriteComparable(&h.Hash, stored)
 }
 
 func (h *worldHasher) addCalls(calls []core.Call) {
