@@ -48,46 +48,15 @@ func simultaneousAttempts(b *testing.B, report *report) {
 	s.nodes[0].Stop()
 	measure("2 of 3 Redis servers")
 
-	const rankedByCost, rankedByKey = "quorum", "quorum, half ranking by key"
-	d, mixed := deploy(b, true, redisBackend, postgresBackend, etcdBackend), map[string][]func(string) held{}
-	for i := range 16 {
-		mixed[rankedByCost] = append(mixed[rankedByCost], tryLocker(d.locker(s)))
-		if i%2 == 0 {
-			mixed[rankedByKey] = append(mixed[rankedByKey], tryLocker(d.locker(s)), tryLocker(d.lockerWithoutCosts(s)))
-		}
+	d := deploy(b, true, redisBackend, postgresBackend, etcdBackend)
+	var mixed []func(string) held
+	for range 16 {
+		mixed = append(mixed, tryLocker(d.locker(s)))
 	}
-	out.addSetting("Redis + PostgreSQL + etcd", interleave([]row{{name: rankedByCost}, {name: rankedByKey}}, 1, func(r row, _ int) sample {
-		return stampedes(mixed[r.name], r.name, 200)
+	out.addSetting("Redis + PostgreSQL + etcd", interleave([]row{byDefault}, 1, func(r row, _ int) sample {
+		return stampedes(mixed, r.name, 200)
 	}))
 	report.show("simultaneous", out)
-}
-
-// withoutCost makes a client rank a store by the key's hash alone, as release e4968a2b does.
-type withoutCost struct{ quorum.Store }
-
-func (s withoutCost) Unwrap() quorum.Store { return s.Store }
-
-func (s withoutCost) Limits() quorum.Limits {
-	limits := s.Store.Limits()
-	limits.Cost = 0
-	return limits
-}
-
-func (d deployment) lockerWithoutCosts(s *servers) *quorum.Locker {
-	opened, err := quorum.Open(s.tb.Context(), d.dsns, d.openers...)
-	if err != nil {
-		s.tb.Fatal(err)
-	}
-	s.tb.Cleanup(func() { _ = opened.Close() })
-	var members []quorum.Store
-	for _, m := range opened.Members() {
-		members = append(members, withoutCost{m})
-	}
-	set, err := quorum.Combine(quorum.Consensus(), members...)
-	if err != nil {
-		s.tb.Fatal(err)
-	}
-	return s.initializedLocker(set)
 }
 
 // stampedes repeats stampede with new keys.

@@ -77,7 +77,7 @@ func TestA3TotalDataLossWithClockRollback(t *testing.T) {
 }
 
 // Tokens increase if a single store restarts with its data and then loses it. This does not hold
-// if an older client recovers the store, because that client sets the high-water mark ahead of the clock.
+// if the recovery rounds up to a whole step, because that sets the high-water mark ahead of the clock.
 func TestA3SingleStoreLosesDataSoonAfterRestart(t *testing.T) {
 	valid := Config{Stores: 1, TTL: 2 * time.Second, MaxTTL: 2 * time.Second,
 		Faults: []Fault{

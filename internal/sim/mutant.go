@@ -34,8 +34,7 @@ const (
 	QueueHeadNotReplaced                      // an older waiter does not replace the head of the queue
 	ForceKeepsVotes                           // a forced acquisition leaves the other votes in place
 	NoRepairs                                 // missing votes are never repaired; this is safe, but leases are lost sooner
-	WholeSteps                                // a raise rounds up to the next step, as in earlier releases
-	SomeWholeSteps                            // every second client uses WholeSteps; safe while a quorum keeps its data
+	WholeSteps                                // a raise rounds up to the next step
 	Redlock                                   // there are no tokens, repairs or recoveries; see [RedlockMutant]
 )
 
@@ -44,7 +43,7 @@ var mutantNames = [...]string{
 	"extension revives", "release takes all", "leaves quarantine unread", "disjoint quorums", "calls without limit",
 	"fence looks away", "refills outlive close", "a composite rolls back by itself", "shares with all",
 	"twins unseen", "owners repeat", "promotes beside readers", "demotes unmarked", "turns never end", "a turn is kept from older waiters", "force spares the others",
-	"no repairs", "raises by whole steps", "some clients raise by whole steps", "redlock",
+	"no repairs", "raises by whole steps", "redlock",
 }
 
 // String names the bugs of the set.
@@ -67,7 +66,7 @@ func (m Mutant) apply(sim *Simulation, n *node, msg *message) (core.Response, []
 	if m.Has(NoRepairs) && req.Kind == core.Repair {
 		return core.Response{Outcome: core.Contended}, nil
 	}
-	if m.Has(WholeSteps) || (m.Has(SomeWholeSteps) && msg.d.c.id%2 == 0) {
+	if m.Has(WholeSteps) {
 		req.Raise.Ceiling = 0
 	}
 	if m.Has(NoTombstones) {

@@ -125,22 +125,6 @@ func TestCoarseHighWaterMarkRaiseViolatesTokenOrder(t *testing.T) {
 	t.Error("no seed found tokens that repeat or decrease")
 }
 
-// With clock faults enabled, the generator always preserves the data of a quorum.
-func TestTokensIncreaseWithOlderClientsAndJumpingClocks(t *testing.T) {
-	first, recoveries := firstSeed(), 0
-	for seed := first; seed < first+soak.Pick[uint64](30, 2000); seed++ {
-		cfg := Random(Config{UnboundedDrift: true, Mutant: SomeWholeSteps}, Seeded(seed))
-		cfg.OnlyFaults = []FaultKind{Forget, Restart, RollBack, ClockStep, Partition}
-		r := Run(cfg, Seeded(seed))
-		if recoveries += r.Refills; len(r.Violations) > 0 {
-			t.Errorf("QUORUM_SEED=%d: %v", seed, r.Violations[0])
-		}
-	}
-	if recoveries == 0 {
-		t.Error("no store recovered from a data loss")
-	}
-}
-
 // BenchmarkEvents measures single-threaded event throughput and allocations.
 func BenchmarkEvents(b *testing.B) {
 	b.ReportAllocs()
