@@ -2,7 +2,6 @@ package consulstore
 
 import (
 	"context"
-	"crypto/rand"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -64,9 +63,6 @@ func CleanTexts(s *Store) { valueServer{s}.CleanTexts() }
 
 // SetWitnessSlot replaces the random choice of witness keys, so that clients do not share any.
 func (s *Store) SetWitnessSlot(slot uint8) { s.ownWitness = slot }
-
-// PretendOlder gives the store an ID like that of a client that does not read the inbox.
-func (s *Store) PretendOlder() { s.clientID = rand.Text() }
 
 // FollowWakeKey returns a function that does the work of a watch synchronously: it reads the
 // client's wake key and keeps the handover in it.

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/hashicorp/consul/api"
 
@@ -24,16 +23,12 @@ import (
 // instead, and the call decides again on that state. Unless the waiter is still far from the
 // front, the call then moves the entry to the queue.
 //
-// Older clients ignore the inbox, and a release may rely on a snapshot that predates an entry.
-// An entry may therefore stay in the inbox only behind an anchor: a waiter in the queue that
-// will read the inbox when it is granted the lock, and before which the entry needs no
-// notification. If the anchor leaves or dies first, the waiter's next poll moves the entry.
+// A release may rely on a snapshot that predates an entry. An entry may therefore stay in the
+// inbox only behind an anchor: a waiter in the queue that will read the inbox when it is granted
+// the lock, and before which the entry needs no notification. If the anchor leaves or dies first,
+// the waiter's next poll moves the entry.
 
-const (
-	inboxSlots = 16
-	// inboxClient starts the ID of every client that reads the inbox.
-	inboxClient = "i-"
-)
+const inboxSlots = 16
 
 // inboxEntry is an occupied slot of the inbox.
 type inboxEntry struct {
@@ -76,7 +71,7 @@ func (s *snapshot) inInbox(id core.ID) *inboxEntry {
 func (s *snapshot) hasAnchor(ahead waitlist.List) bool {
 	for i := 1; i < len(ahead); i++ {
 		w := &ahead[i]
-		if w.Mode == core.Exclusive && strings.HasPrefix(w.Client, inboxClient) && s.inInbox(w.Owner.ID) == nil {
+		if w.Mode == core.Exclusive && s.inInbox(w.Owner.ID) == nil {
 			return true
 		}
 	}

@@ -26,8 +26,7 @@ type busyLock struct {
 	requests map[quorum.Store]*counter
 }
 
-// newBusyLock applies setUp to each client before its first request.
-func newBusyLock(t *testing.T, waiters int, setUp ...func(*consulstore.Store)) *busyLock {
+func newBusyLock(t *testing.T, waiters int) *busyLock {
 	t.Parallel()
 	node := testserver.Consul(t)
 	first, _ := frozen(t, node.Addr)
@@ -35,11 +34,7 @@ func newBusyLock(t *testing.T, waiters int, setUp ...func(*consulstore.Store)) *
 	l := &busyLock{newDifferential(t, "k", first.Limits()), node, client(t, node.Addr), map[quorum.Store]*counter{}}
 	l.acquire(l.waiter(first))
 	for range waiters + 1 {
-		s := l.newClient()
-		for _, f := range setUp {
-			f(s)
-		}
-		l.acquire(l.waiter(s))
+		l.acquire(l.waiter(l.newClient()))
 	}
 	l.pass()
 	return l
@@ -142,15 +137,6 @@ func TestWaiterSkipsInboxIfQueueAdvancedSinceRead(t *testing.T) {
 	s.AfterRead(sync.OnceFunc(func() { l.pass(); l.pass() }))
 	l.acquire(l.waiter(s))
 	l.wantInbox(0)
-	l.drain()
-}
-
-func TestInboxIsNotUsedBehindOlderClients(t *testing.T) {
-	l := newBusyLock(t, 4, (*consulstore.Store).PretendOlder)
-	l.acquire(l.waiter(l.newClient()))
-	l.wantInbox(0)
-	l.acquire(l.waiter(l.newClient()))
-	l.wantInbox(1)
 	l.drain()
 }
 
