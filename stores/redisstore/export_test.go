@@ -26,6 +26,15 @@ func HasInbox(s *Store, name string) bool {
 	return s.subscriber.channelForTurns(s.partitionOf(name).tag+":wake:"+name) != noInbox
 }
 
+// UnsafeNoGuard is like [VoteAfterRestart] but keeps the prefix, so that tests can show what the
+// quarantine prevents.
+func UnsafeNoGuard() Option {
+	return func(s *Store) error {
+		s.guard = false
+		return nil
+	}
+}
+
 // Tag returns the hash tag of a name's keys.
 func Tag(s *Store, name string) string { return s.partitionOf(name).tag }
 
