@@ -18,8 +18,8 @@ import (
 // It takes one read; see [quorum.Locker.Lookup]. The lock is briefly free during a takeover, so
 // repeat the call for 15 seconds after the start, or after the end of an outage.
 //
-// If the holder of key names no tick, as in earlier releases, RunningTick returns the time at which
-// it acquired the lock, rounded to a minute.
+// If the holder of key names no tick, RunningTick returns the time at which it
+// acquired the lock, rounded to a minute.
 func RunningTick(ctx context.Context, locks *quorum.Locker, key string) (time.Time, error) {
 	usage, err := locks.Lookup(ctx, key)
 	if len(usage.Holders) == 0 {

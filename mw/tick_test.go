@@ -94,7 +94,7 @@ func TestRunningTick(t *testing.T) {
 		at := start.Add(-time.Hour)
 		if err := errors.Join(
 			mw.Tick(t.Context(), locks, "job", at, start.Add(time.Hour), func(context.Context) error { check("late run", at); return nil }),
-			locks.Do(t.Context(), "job", func(context.Context, *quorum.Lease) error { check("earlier release", start); return nil }),
+			locks.Do(t.Context(), "job", func(context.Context, *quorum.Lease) error { check("holder without a tick", start); return nil }),
 		); err != nil {
 			t.Error(err)
 		}

@@ -36,7 +36,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the compatibility tests build earlier releases
+          fetch-depth: 0 # the compatibility tests build the last release
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.name }}

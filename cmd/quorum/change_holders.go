@@ -60,7 +60,7 @@ func (c *setChange) listHolders(ctx context.Context, stage quorum.ChangeStage, s
 	}
 	list, err := listWithProgress(ctx, locker, 0, stderr)
 	if err == nil && stage == quorum.ChangeOpened && !list.TimedOut && !slices.ContainsFunc(list.Stores, func(s quorum.StoreStatus) bool { return s.Err == nil }) {
-		list, err = listWithProgress(ctx, c.to.locker, 0, stderr) // earlier releases give a change of MaxTTL another joint set
+		list, err = listWithProgress(ctx, c.to.locker, 0, stderr) // the stores may have the joint fingerprint that omits the shorter MaxTTL
 	}
 	if err != nil {
 		return nil, err

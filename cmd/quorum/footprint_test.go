@@ -51,7 +51,7 @@ func postgresDeployment(t *testing.T) deployment {
 				"grant usage on schema quorum to locks",
 				"grant select, insert, update on all tables in schema quorum to locks",
 				"grant delete on quorum.lock, quorum.value to locks",
-				// The schema of an earlier release lacks this optional function, and the account cannot add it.
+				// The schema lacks this optional function, and the account cannot add it.
 				"drop function quorum.ticket_v3",
 			)
 			return strings.Replace(admin, "postgres@", "locks@", 1)

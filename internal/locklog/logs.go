@@ -62,8 +62,8 @@ const (
 	eventDemoted
 )
 
-// messages maps the messages that quorum.Log writes about held locks to their kinds. The texts
-// must match the logs of released versions.
+// messages maps the messages that quorum.Log writes about held locks to their kinds. It includes every
+// text that a stored log may contain.
 var messages = map[string]eventKind{
 	"lock acquired": eventAcquired, "lock acquired that its last holder did not release": eventAcquired,
 	"lock renewed": eventStillHeld, "lock renewed again": eventStillHeld, "lock not renewed": eventStillHeld, "lock expires soon": eventStillHeld,

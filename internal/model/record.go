@@ -77,8 +77,8 @@ func (r *Record) settle(maxTTL time.Duration, now Time) {
 // of its votes could still be held.
 //
 // The proof is a special value in Base, far below every token; Base has no other use before the first
-// vote. The value encodes the end of its quarantine, because older clients leave Base unchanged
-// when they start another quarantine after a possible data loss.
+// vote. The value encodes the end of its quarantine, so that it proves nothing if a client has
+// started another quarantine after a possible data loss and left Base unchanged.
 func (r *Record) Unused() bool {
 	return r.Standing == Quarantined && r.Lost && r.Base == unusedMark(r.End)
 }

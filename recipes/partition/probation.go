@@ -14,7 +14,7 @@ import (
 // so a crash loop has at most one share, however long each process lives. If none of those members
 // renews, no healthy one is left to protect, and the new member does not leave partitions without an owner.
 //
-// Only the new member applies these rules. Members of every release give no share to an empty ID.
+// Only the new member applies these rules. The others give no share to an empty ID.
 
 const (
 	probationTime = 5 * time.Second

@@ -18,7 +18,7 @@ const (
 	witnessDir    = ":witness/"
 	locksDir      = ":name/"
 	wakeDir       = ":bell/"
-	valuesDir     = ":value/"         // separate from the lock directories, which older clients read and clean
+	valuesDir     = ":value/"         // separate from the lock directories, which clients read and clean as a whole
 	completeKey   = setDir + "values" // the base of the record for which no value is missing
 
 	countPart  = "count"

@@ -19,7 +19,7 @@ import (
 // restore is a key whose index is lower than one that a client has seen, and the next write
 // of that key destroys the evidence. Two kinds of key provide it:
 //
-//   - lastKey is written whenever a vote, a value or the record is. Clients of all versions
+//   - lastKey is written whenever a vote, a value or the record is. All clients
 //     check it, but any client that never saw the lost state overwrites it.
 //   - Each client also writes one of its two witness keys, and names that key in lastKey.
 //     Clients check the witness of the newest write that they know of. Its only writer is
@@ -93,7 +93,7 @@ func (h *history) observe(known checkpoint, seen *header) (lost bool) {
 		return true
 	}
 	h.advanceLast(last)
-	_, name, _ := strings.Cut(seen.lastValue, " ") // older clients name no witness
+	_, name, _ := strings.Cut(seen.lastValue, " ") // the name of the witness is optional
 	if witnessID, err := strconv.ParseUint(name, 16, 8); err == nil {
 		h.advanceWitness(uint8(witnessID), last)
 	}

@@ -27,7 +27,7 @@ const (
 	marksKey    = domain + "marks"  // a marksValue
 	prefixLabel = domain + "prefix" // a label for listing the locks of a prefix
 
-	// A lock's value has a separate Lease with a different label, because older clients clean up
+	// A lock's value has a separate Lease with a different label, because clients clean up
 	// Leases that have prefixLabel.
 	valueKey    = domain + "text"   // a lockValue
 	valuesLabel = domain + "texts"  // a label for listing the values of a prefix

@@ -16,7 +16,7 @@ import (
 
 const goldenTime = 1_798_272_060_000_000
 
-// golden holds items that released clients have stored. Never change their bytes.
+// golden holds items in the stored format. Never change their bytes.
 var golden = []struct {
 	item stored
 	hex  string

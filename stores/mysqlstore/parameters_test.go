@@ -75,7 +75,7 @@ func TestTLSParametersOfOtherClients(t *testing.T) {
 		ca   string
 	}{
 		j + "createDatabaseIfNotExist=true&cachePrepStmts=true": {tlsPreferred, ""},
-		j + "useSSL=true":                  {tlsVerifyName, ""}, // as in earlier releases
+		j + "useSSL=true":                  {tlsVerifyName, ""}, // stricter than Connector/J
 		j + "useSSL=false&requireSSL=true": {tlsOff, ""},
 		j + "useSSL=true&requireSSL=true&enabledTLSProtocols=TLSv1.2": {tlsUnverified, ""},
 		j + "requireSSL=yes":                                            {tlsUnverified, ""},

@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
-// dropFastPaths leaves a schema as earlier releases created it.
+// dropFastPaths leaves a schema with only the general functions.
 func dropFastPaths(t testing.TB, p *pgxpool.Pool, schema string) {
 	t.Helper()
 	run(t, p, "drop function "+one[string](t, p, `select string_agg(oid::regproc::text, ', ') from pg_proc

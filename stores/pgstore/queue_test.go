@@ -67,7 +67,7 @@ func TestQueuesAreIndependentPerKey(t *testing.T) {
 	}
 }
 
-// Setup adds the queue column to an older table and keeps its rows.
+// Setup adds the queue column to a table that lacks it, and keeps its rows.
 func TestSetupAddsQueueColumn(t *testing.T) {
 	s, schema, p := fresh(t)
 	r := queuedRequest("k", owner(), 1)

@@ -15,8 +15,8 @@ const setupLock int64 = 0x71756f72756d // "quorum"
 // setupLimit bounds a Setup that the store runs by itself.
 const setupLimit = 30 * time.Second
 
-// Setup creates the store's schema, tables and functions, or adds what an earlier version
-// did not create. It changes no lock, and any number of processes may call it at any time.
+// Setup creates the store's schema, tables and functions, or adds those that are
+// missing. It changes no lock, and any number of processes may call it at any time.
 // If nothing is missing it only reads.
 //
 // The owner of the lock table becomes the owner of what Setup adds, so that a short-lived role

@@ -11,7 +11,7 @@ import (
 
 var _ quorum.ValueStore = (*Store)(nil)
 
-// makeValuesSQL creates the value table, which older schemas lack, with the same privileges as the
+// makeValuesSQL creates the value table, which a schema may lack, with the same privileges as the
 // lock table. It is excluded from the version hash, because a new version would break clients that
 // cannot replace functions.
 const makeValuesSQL = `

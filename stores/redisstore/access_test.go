@@ -68,7 +68,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 			continue
 		case "+blpop", "+rpush": // only for speed; see TestStoreStopsLingeringAtObstacle
 			continue
-		case "+watch": // for earlier releases
+		case "+watch": // only for clients of custom types
 			continue
 		case "+unwatch", "+pttl", "+publish", "+unsubscribe", "+ping", "&{quorum}:waiter:*", "&__keyspace@*__:*": // not needed for the requests below
 			continue

@@ -76,7 +76,6 @@ func TestClusterClientOnStandaloneServerIsUnsupported(t *testing.T) {
 	}
 }
 
-// Earlier releases accept an AutoPipeliner, so programs may pass one.
 func TestAutoPipelinerLocks(t *testing.T) {
 	t.Parallel()
 	pipeliner, err := client(t, testserver.Redis(t).Addr).AutoPipeline()

@@ -200,7 +200,7 @@ func TestStalledProbeIsNoObstacle(t *testing.T) {
 	c.wantHandover(s, "afterward")
 }
 
-// An application, or an earlier release of quorum doctor, takes any advice for a risk to its locks.
+// An application takes any advice for a risk to its locks.
 func TestMissingFastHandoverIsNoAdvice(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, withoutCommand("BLPOP"))

@@ -258,7 +258,7 @@ func TestCancellationAndCloseEndLingering(t *testing.T) {
 	c.wantNoDelay(s, "after Close")
 }
 
-// A client of an earlier release likewise publishes the turn without ringing the bell.
+// The releasing client publishes the turn without ringing the bell.
 func TestWaiterRingsIfReleaserCannot(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user old on >secret ~* &* +@all -rpush -blpop"))

@@ -33,7 +33,7 @@ const noEviction = "noeviction"
 const unknownRunID = "unknown"
 
 // isZeroRunID reports whether a run ID is a placeholder that never changes. Such an ID stays in the
-// scripts and the record, because earlier releases use it too.
+// scripts and the record, because stored records contain it.
 func isZeroRunID(id string) bool { return id != "" && strings.Trim(id, "0") == "" }
 
 const (
@@ -164,8 +164,8 @@ func (s *Store) Advice() []string {
 	return append(all, s.Hints()...)
 }
 
-// Hints returns the part of [Store.Advice] that quorum doctor shows without failing,
-// because earlier releases accepted such a deployment.
+// Hints returns the part of [Store.Advice] that quorum doctor shows without failing.
+// An initialized server whose run ID is all zeros grants locks, although its restarts cannot be detected.
 func (s *Store) Hints() []string {
 	if info := s.server.Load(); info != nil && !info.embedded && isZeroRunID(info.runID) {
 		return []string{zeroRunIDAdvice}

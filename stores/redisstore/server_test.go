@@ -99,7 +99,7 @@ func TestZeroRunIDPreventsInitButNotContinuedUse(t *testing.T) {
 	}
 
 	mustDo(t, c, "flushall")
-	declareNew(t, store(t, c, redisstore.RunID("0"))) // as earlier releases did
+	declareNew(t, store(t, c, redisstore.RunID("0"))) // creates a record with that ID
 	used := store(t, c)
 	mustAcquire(t, used, request("k", owner()))
 	wantAdvice(t, used, "all zeros")

@@ -19,7 +19,7 @@ const unguardedSuffix = "-unguarded"
 const recordInterval = 10 * time.Minute
 
 // splitCheck detects clients that disagree about [VoteAfterRestart], and so do not exclude each other.
-// It reads the record of the other prefix, which clients of every release keep up to date.
+// It reads the record of the other prefix, which its clients keep up to date.
 type splitCheck struct {
 	advice string
 	record string      // the key of the other prefix's record; in a cluster, that of its first partition

@@ -13,9 +13,9 @@ import (
 
 var _ quorum.ValueStore = (*Store)(nil)
 
-// valueSchema creates the value table on the first write, so that older files get it too. Its name
-// lacks an underscore because earlier releases count the objects that start with "quorum_" to
-// decide whether to create their tables.
+// valueSchema creates the value table on the first write, because a file may lack it. Its name has
+// no underscore because a client may count the objects that start with "quorum_" to decide
+// whether to create the lock tables.
 var valueSchema = []string{
 	`CREATE TABLE IF NOT EXISTS main.quorumvalue (
 		name  TEXT PRIMARY KEY NOT NULL,

@@ -94,7 +94,7 @@ func TestExpiredValuesAreDeleted(t *testing.T) {
 	}
 }
 
-// The file has no value table, because it is from an earlier release or the table was dropped.
+// The file has no value table, because no value was written or the table was dropped.
 func TestFileWithoutValueTable(t *testing.T) {
 	s := fresh(t, clock.System())
 	if now, complete := swap(t, s, "k", "", ""); now != "" || complete {
@@ -109,10 +109,10 @@ func TestFileWithoutValueTable(t *testing.T) {
 	if now, complete := swap(t, s, "k", "", "y"); now != "y" || complete {
 		t.Errorf("after dropping the table: value = %q, complete = %v", now, complete)
 	}
-	// Earlier releases must recognize their tables, or they could not open the file during another
-	// process's transaction.
+	// A client that counts the lock tables must find them complete, or it could not open the file
+	// during another process's transaction.
 	if n := one[int](t, s.file.db, "SELECT count(*) FROM sqlite_schema WHERE name GLOB 'quorum_*' AND type IN ('table', 'trigger')"); n != 3 {
-		t.Errorf("earlier releases would count %d tables and triggers, want 3", n)
+		t.Errorf("%d tables and triggers start with quorum_, want 3", n)
 	}
 }
 

@@ -54,7 +54,7 @@ func replaceLegacyTLS(query url.Values) {
 		mode = "REQUIRED"
 	case hasRequire || hasVerify:
 		mode = "PREFERRED"
-	default: // useSSL=true alone means PREFERRED to Connector/J, but users of earlier releases rely on its verification
+	default: // useSSL=true alone means PREFERRED to Connector/J, but a user who asks for TLS may rely on verification
 		mode = "VERIFY_IDENTITY"
 	}
 	query.Set("sslMode", mode)

@@ -27,8 +27,8 @@ type Stores struct {
 	Servers []Server
 	Request core.Request         // the MaxTTL and Limit of every request
 	Change  core.SetChangeConfig // the rules and fingerprints of the old, the joint and the new set
-	// OtherJoint is a second fingerprint that the joint set may have, or 0. Earlier releases omit the
-	// shorter MaxTTL from it, and a change keeps the fingerprint with which it began.
+	// OtherJoint is a second fingerprint that the joint set may have, or 0. It omits or includes the
+	// shorter MaxTTL, and a change keeps the fingerprint with which it began.
 	OtherJoint core.Fingerprint
 	Stragglers *fanout.Stragglers
 }

@@ -28,7 +28,7 @@ func (e Evicted) parse() (oldest string, ranges []nameRange) {
 
 // BeforeAdd returns e extended by the ticks that h.Add(tick) evicts. h must not contain tick.
 //
-// If h is full and lacks the oldest tick that e knows of, an older client has evicted ticks.
+// If h is full and lacks the oldest tick that e knows of, ticks were evicted without a summary.
 // Their names are lost, so they are assumed to precede the oldest tick of h in its series.
 func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 	oldest, ranges := e.parse()

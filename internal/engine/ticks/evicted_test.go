@@ -66,7 +66,7 @@ func TestNewTicksRunAndEvictedTicksAreRecognized(t *testing.T) {
 	}
 }
 
-func TestTicksEvictedByOlderClientsAreRecognized(t *testing.T) {
+func TestTicksEvictedWithoutASummaryAreRecognized(t *testing.T) {
 	for _, step := range []int{1, -1} {
 		var j job
 		for i := range 600 {

@@ -1,8 +1,8 @@
 // Package ticks defines the two values in which Once records the completed ticks of a job: the
 // exact [History] of recent ticks, and a summary of the ticks [Evicted] from it.
 //
-// The summary is a separate value because older clients share the history and treat each of its
-// lines as a tick. They evict ticks without updating the summary; see [Evicted.BeforeAdd].
+// The summary is a separate value because each line of the history is a tick. A stored history may
+// have lost ticks that the summary does not cover; see [Evicted.BeforeAdd].
 package ticks
 
 import (
@@ -13,7 +13,7 @@ import (
 const (
 	// MaxName is the maximum length of a tick in bytes.
 	MaxName = 128
-	// maxHistory is the size in bytes to which every release trims a history.
+	// maxHistory is the size in bytes to which a history is trimmed. It is part of the stored format.
 	maxHistory = 4096
 )
 

@@ -84,8 +84,8 @@ func (s *Set) Preferred() (preferred core.Mask) {
 // Rank returns the hash by which [Set.Ranking] sorts a member.
 func Rank(key, member string) uint64 { return hash(hash(fnvOffset, key)*fnvPrime, member) }
 
-// Constants of 64-bit FNV-1a (Fowler, Noll, Vo 1991); hash/fnv would allocate. All versions of
-// this library must compute the same hash so that clients query the stores in the same order.
+// Constants of 64-bit FNV-1a (Fowler, Noll, Vo 1991); hash/fnv would allocate. All clients
+// must compute the same hash so that they query the stores in the same order.
 const (
 	fnvOffset = 14695981039346656037
 	fnvPrime  = 1099511628211

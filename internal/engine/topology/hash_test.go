@@ -17,7 +17,7 @@ func TestFingerprintIsStable(t *testing.T) {
 	}
 }
 
-// Clients of all versions must query stores in the same order, so the hash must remain FNV-1a.
+// All clients must query stores in the same order, so the hash must remain FNV-1a.
 func TestQueryOrderUsesFNV(t *testing.T) {
 	for _, key := range []string{"", "a", "invoice:ü"} {
 		h := fnv.New64a()

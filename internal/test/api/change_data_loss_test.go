@@ -28,7 +28,7 @@ func checkSingleHolder(t *testing.T, holder *quorum.Lease, contender *quorum.Loc
 }
 
 // joinReversibly takes the change to ChangeJoined. The returned function makes stores serve the old
-// set again, as the delayed requests of an earlier release's abandon would.
+// set again, as the delayed requests of an abandon without stamps would.
 func (r rollout) joinReversibly() (restore func(stores ...int)) {
 	r.advance(0, quorum.ChangeJoining)
 	joining := serves(r.t, r.bed, 0)

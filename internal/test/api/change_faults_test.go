@@ -346,12 +346,12 @@ func TestOneReadOnlyStoreDoesNotBlockAChange(t *testing.T) {
 	}
 }
 
-func TestBriefOutageDoesNotHideThatAnEarlierReleaseBeganTheChange(t *testing.T) {
+func TestBriefOutageDoesNotHideAnUnboundedJointFingerprint(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
 		must(t, b.lockerFor(r.old), "used")
 		b.settle()
-		b.beginAsEarlierRelease(t)
+		b.beginUnbounded(t)
 		b.down(0, 1, 2)
 		time.AfterFunc(500*time.Millisecond, func() { b.heal(0, 1, 2) })
 		if _, err := r.attempt(quorum.ChangeDone, time.Minute); err != nil {

@@ -56,9 +56,9 @@ func onVerb(v storetest.Verb, f storetest.Fault) storetest.Rule {
 	return storetest.On(storetest.Verbs(v), f)
 }
 
-// beginAsEarlierRelease brings a change of MaxTTL on all stores to ChangeJoining, with the joint
-// fingerprint of e4968a2b.
-func (b *bed) beginAsEarlierRelease(t *testing.T) {
+// beginUnbounded brings a change of MaxTTL on all stores to ChangeJoining, with the joint
+// fingerprint that omits the shorter MaxTTL.
+func (b *bed) beginUnbounded(t *testing.T) {
 	set, err := quorum.Joint(b.set, b.set)
 	if err != nil {
 		t.Fatal(err)

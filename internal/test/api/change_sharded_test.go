@@ -381,8 +381,8 @@ func TestChangeFinishesAfterTheFirstShardLosesItsStamp(t *testing.T) {
 	})
 }
 
-// An earlier release, which does not use stamps, opens the new set but misses the first shard of store 0.
-func TestSecondRunFinishesAnOpeningThatAnEarlierReleaseLeftInOneShard(t *testing.T) {
+// A run that does not use stamps opens the new set but misses the first shard of store 0.
+func TestSecondRunFinishesAnUnstampedOpeningThatMissedOneShard(t *testing.T) {
 	inBubble(t, 5, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, layout{stores: []int{0, 3, 4}}}
 		b.useOnce(r.old)

@@ -99,14 +99,14 @@ func TestFollowerWithTheWrongNewMaxTTLIsRejected(t *testing.T) {
 	})
 }
 
-// Earlier releases omit the shorter MaxTTL from the fingerprint of the joint set.
-func TestChangeOfMaxTTLThatAnEarlierReleaseBeganIsFollowed(t *testing.T) {
+// The stored fingerprint of the joint set may omit the shorter MaxTTL.
+func TestChangeOfMaxTTLWithAnUnboundedJointFingerprintIsFollowed(t *testing.T) {
 	for _, end := range []quorum.ChangeStage{quorum.ChangeDone, quorum.ChangeOld} {
 		inBubble(t, 3, func(t *testing.T, b *bed) {
 			r := rollout{b, threeStores, layout{stores: threeStores.stores, maxTTL: 5 * time.Second}}
 			running := must(t, r.client(), "running")
 			b.settle()
-			b.beginAsEarlierRelease(t)
+			b.beginUnbounded(t)
 			started := must(t, r.client(), "started")
 			time.Sleep(20 * time.Second)
 			r.advance(20*time.Second, end)

@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// joinAsEarlierRelease brings a change that adds stores and raises MaxTTL to ChangeJoined, with the
-// joint fingerprint of e4968a2b, which omits the shorter MaxTTL.
-func (r rollout) joinAsEarlierRelease(t *testing.T) {
+// joinUnbounded brings a change that adds stores and raises MaxTTL to ChangeJoined, with the
+// joint fingerprint that omits the shorter MaxTTL.
+func (r rollout) joinUnbounded(t *testing.T) {
 	scratch := rollout{newBed(t, len(r.memory), quorum.Consensus()), layout{stores: r.old.stores, maxTTL: r.new.maxTTL}, r.new}
 	scratch.useOnce(scratch.old)
 	scratch.advance(0, quorum.ChangeJoined)
@@ -31,7 +31,7 @@ func (r rollout) joinAsEarlierRelease(t *testing.T) {
 	}
 }
 
-func TestNextChangeOfAnEarlierReleaseKeepsTheShorterMaxTTL(t *testing.T) {
+func TestNextChangeWithAnUnboundedJointFingerprintKeepsTheShorterMaxTTL(t *testing.T) {
 	short, long := layout{stores: threeStores.stores, maxTTL: 5 * time.Second}, layout{stores: threeStores.stores, maxTTL: time.Minute}
 	for name, prepare := range map[string]func(b *bed) (l *quorum.Locker, reconnect func()){
 		"the client followed no change": func(b *bed) (*quorum.Locker, func()) {
@@ -56,7 +56,7 @@ func TestNextChangeOfAnEarlierReleaseKeepsTheShorterMaxTTL(t *testing.T) {
 			inBubble(t, 5, func(t *testing.T, b *bed) {
 				l, reconnect := prepare(b)
 				next := rollout{b, short, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
-				next.joinAsEarlierRelease(t)
+				next.joinUnbounded(t)
 				reconnect()
 				to := b.lockerFor(next.new)
 				result, err := quorum.DuringChange(t.Context(), l, to)
@@ -145,7 +145,7 @@ func TestShorterMaxTTLIsKeptIfOneReadingOfTheNextChangeFails(t *testing.T) {
 				isolated.down(0, 1, 2)
 				first.advance(0, quorum.ChangeDone)
 				next := rollout{b, short, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
-				next.joinAsEarlierRelease(t)
+				next.joinUnbounded(t)
 				isolated.hang(0, 1, 2, 3, 4)
 				time.AfterFunc(outage, func() { isolated.heal(0, 1, 2, 3, 4) })
 				result, err := quorum.DuringChange(t.Context(), l, isolated.lockerFor(next.new))
@@ -174,7 +174,7 @@ func TestShorterMaxTTLIsKeptIfEveryReadingOfTheNextChangeFails(t *testing.T) {
 		isolated.down(0, 1, 2)
 		first.advance(0, quorum.ChangeDone)
 		next := rollout{b, short, layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}}
-		next.joinAsEarlierRelease(t)
+		next.joinUnbounded(t)
 		isolated.inject(storetest.Always(storetest.Latency(10*time.Millisecond)), 0, 1, 2)
 		time.AfterFunc(15*time.Millisecond, func() { isolated.down(0, 1, 2, 3, 4) })
 		result, err := quorum.DuringChange(t.Context(), l, isolated.lockerFor(next.new))
@@ -228,8 +228,8 @@ func TestClientWithACappedTTLResumesALeaseOfTheJointSet(t *testing.T) {
 	})
 }
 
-// The second change differs from the abandoned one only in that it keeps MaxTTL. An earlier release
-// would have given the first change the same fingerprint, so the lower limit stays until the end.
+// The second change differs from the abandoned one only in that it keeps MaxTTL. Its fingerprint is
+// also the unbounded joint fingerprint of the first change, so the lower limit stays until the end.
 func TestLateClientAcceptsTheChangeAfterAnAbandonedOne(t *testing.T) {
 	inBubble(t, 5, func(t *testing.T, b *bed) {
 		old := layout{stores: []int{0, 1, 2, 3, 4}, maxTTL: time.Minute}

@@ -89,7 +89,7 @@ func TestResumeNeedsAQuorum(t *testing.T) {
 	})
 }
 
-// Resume rejects corrupted data, but accepts the format of the first release, which has no checksum.
+// Resume rejects corrupted data, but accepts the format without a checksum.
 func TestResumeRejectsCorruptedData(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		clusterWide(t, b)

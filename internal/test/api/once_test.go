@@ -324,7 +324,7 @@ func TestOnceDoesNotRepeatABackfillLongerThanItsHistory(t *testing.T) {
 		if err := locks.Once(t.Context(), "job", date(0), job, quorum.Again()); err != nil || runs != 401 {
 			t.Errorf("with Again: %v after %d runs, want 401", err, runs)
 		}
-		// Earlier releases treat every line of the history as a tick.
+		// In the stored format, every line of the history is a tick.
 		history, err := locks.Value(t.Context(), "job#once")
 		for line := range strings.SplitSeq(history, "\n") {
 			if _, invalid := time.Parse(time.DateOnly, line); err != nil || invalid != nil {

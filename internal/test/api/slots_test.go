@@ -40,9 +40,9 @@ func anySlot(tb testing.TB, l *quorum.Locker, n int, options ...quorum.Option) a
 	return func(ctx context.Context) (releaser, error) { return slots.Acquire(ctx, options...) }
 }
 
-// earlierReleaseSlot tries slot n as the releases up to e4968a2b do: they take the count lock
-// first, and then reject any vote that has another count.
-func earlierReleaseSlot(l *quorum.Locker, n int) acquireFunc {
+// uncheckedSlot tries slot n without the check that precedes the count lock: it takes that lock
+// first, and then rejects any vote that has another count.
+func uncheckedSlot(l *quorum.Locker, n int) acquireFunc {
 	label := fmt.Sprint("slots=", n)
 	return func(ctx context.Context) (_ releaser, err error) {
 		count, err := l.TryAcquire(ctx, "pool#slots", quorum.Shared(), quorum.Label(label))
@@ -167,13 +167,13 @@ func BenchmarkContendedSlots(b *testing.B) {
 }
 
 func TestClientWithAnotherSlotCountFailsAlone(t *testing.T) {
-	current := func(l *quorum.Locker, n int) acquireFunc { return anySlot(t, l, n, quorum.Wait(0)) }
+	checked := func(l *quorum.Locker, n int) acquireFunc { return anySlot(t, l, n, quorum.Wait(0)) }
 	for name, tc := range map[string]struct {
 		existing, newcomer func(*quorum.Locker, int) acquireFunc
 	}{
-		"both are current":                 {current, current},
-		"the newcomer is an older release": {current, earlierReleaseSlot},
-		"the others are an older release":  {earlierReleaseSlot, current},
+		"both check first":            {checked, checked},
+		"the newcomer does not check": {checked, uncheckedSlot},
+		"the others do not check":     {uncheckedSlot, checked},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(t *testing.T, b *bed) {
@@ -233,7 +233,7 @@ func TestTwoSlotCountsNeverHoldSlotsAtOnce(t *testing.T) {
 		var holding, held [4]atomic.Int32 // by count
 		var all sync.WaitGroup
 		for _, n := range []int{2, 3} {
-			for _, acquire := range []acquireFunc{anySlot(t, b.locker(), n), earlierReleaseSlot(b.locker(), n)} {
+			for _, acquire := range []acquireFunc{anySlot(t, b.locker(), n), uncheckedSlot(b.locker(), n)} {
 				all.Go(func() {
 					for range 100 {
 						time.Sleep(random.Below(100 * time.Millisecond))
@@ -417,7 +417,7 @@ func TestSlotAcquireDoesNotReturnALostSlot(t *testing.T) {
 		var all sync.WaitGroup
 		all.Go(func() {
 			time.Sleep(100 * time.Millisecond)
-			other := must(t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=3")) // an earlier release
+			other := must(t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=3")) // a client that does not check first
 			_ = busy.Release(t.Context())
 			time.Sleep(1200 * time.Millisecond)
 			_ = other.Release(t.Context())
@@ -430,7 +430,7 @@ func TestSlotAcquireDoesNotReturnALostSlot(t *testing.T) {
 	})
 }
 
-// A client of an earlier release crashed after it had taken the count lock with another count.
+// A client crashed after it had taken the count lock with another count.
 func (b *bed) leaveOtherSlotCount() {
 	must(b.t, b.locker(), "pool#slots", quorum.Shared(), quorum.Label("slots=2"))
 	b.settle()

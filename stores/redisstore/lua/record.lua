@@ -54,8 +54,8 @@ local function never_voted()
 end
 
 -- unused reports whether the record is unchanged since never_voted created it. The marker encodes
--- the end of the quarantine, because older clients keep it when they start another quarantine after
--- a restart.
+-- the end of the quarantine, so that it proves nothing if a client has kept it while starting another
+-- quarantine after a restart.
 local function mark() return floor(quarantine / 1000) end
 local function unused() return lost == 1 and quarantine > 0 and base == mark() end
 

@@ -82,8 +82,8 @@ func scriptParts() map[string][]string {
 	}
 }
 
-// TestFormats fails if a format that other languages' clients rely on has changed. Earlier
-// releases share the same servers, so formats may only be extended.
+// TestFormats fails if a format that other languages' clients rely on has changed. Those
+// clients share the same servers, so formats may only be extended.
 func TestFormats(t *testing.T) {
 	now := vectors{FirstLines: firstLines, Constants: constants, Scripts: scriptParts()}
 	for _, stores := range [][]string{{"a"}, {"redis://redis-a:6379", "redis://redis-b:6379", "redis://redis-c:6379"}, {"é", "b", `"`}} {

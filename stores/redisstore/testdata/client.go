@@ -1,5 +1,5 @@
 // This client repeatedly acquires one lock, occasionally as a reader. It is also compiled against
-// earlier releases, so it must use only their API.
+// the last release, so it must use only the API that both have.
 //
 // Each input line lists the stores to switch to; " > " separates the old and new stores during a
 // change. The client prints a line when it switches, when it has closed the previous stores, for

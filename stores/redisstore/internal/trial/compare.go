@@ -60,7 +60,7 @@ func (r *Run) send(verb core.Verb, q quorum.Request, state *model.KeyState) {
 	}
 }
 
-// compareTurns compares the stored turns, on which the scripts of other releases also depend.
+// compareTurns compares the stored turns, on which the scripts of other clients also depend.
 func (r *Run) compareTurns(key string, name *model.KeyState) {
 	got, want := map[string]model.Time{}, map[string]model.Time{}
 	for _, z := range r.Client.ZRangeWithScores(r.t.Context(), "{quorum}:turn:"+key, 0, -1).Val() {
