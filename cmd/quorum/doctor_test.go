@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"

@@ -4,36 +4,25 @@ package main
 
 import (
 	"encoding/json"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/creack/pty"
-
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
-// expectScreen runs quorum on a terminal and checks that its output matches all patterns.
-func expectScreen(t *testing.T, set string, args []string, patterns ...string) {
+// expectOutput runs quorum and checks that its standard output and error together match all patterns.
+func expectOutput(t *testing.T, set string, args []string, patterns ...string) {
 	t.Helper()
-	cmd := testserver.Command(t, binary, args...)
-	cmd.Env = environment(set, args...)
-	terminal, err := pty.Start(cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer terminal.Close()
-	out, _ := io.ReadAll(terminal) // fails with EIO once quorum has exited
-	_ = cmd.Wait()
-	screen := strings.ReplaceAll(string(out), "\r", "")
-	t.Logf("quorum %s:\n%s", strings.Join(args, " "), screen)
+	r := run(t, set, args...)
+	output := r.stdout.String() + r.stderr.String()
+	t.Logf("quorum %s:\n%s", strings.Join(args, " "), output)
 	for _, pattern := range patterns {
-		if !regexp.MustCompile("(?m)" + pattern).MatchString(screen) {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(output) {
 			t.Errorf("the output of quorum %s does not match %s", strings.Join(args, " "), pattern)
 		}
 	}
@@ -121,7 +110,7 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 				set = dsn
 			}
 			limit := "--call-limit=" + tc.callLimit
-			expectScreen(t, set, []string{"status", limit}, "^quorum unavailable: 0 of", "^a  "+tc.row)
+			expectOutput(t, set, []string{"status", limit}, "^quorum unavailable: 0 of", "^a  "+tc.row)
 			expectTop := regexp.MustCompile(strings.SplitN(tc.row, "(?s:", 2)[0]) // without the advice on standard error
 			if top := run(t, set, "top", limit).stdout.String(); !expectTop.MatchString(strings.Join(strings.Fields(top), " ")) {
 				t.Errorf("the output of quorum top does not match %s:\n%s", expectTop, top)
@@ -141,10 +130,10 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 	useLongTTL(t)
 	nodes, set := newRedisSet(t, 3)
-	expectScreen(t, set, []string{"status"}, "^quorum available: 3 of 3", "^a  available$", "^no locks are held$", "^tolerates 1 more store failure$")
+	expectOutput(t, set, []string{"status"}, "^quorum available: 3 of 3", "^a  available$", "^no locks are held$", "^tolerates 1 more store failure$")
 	nodes[0].RestartEmpty()
-	expectScreen(t, set, []string{"status"}, "^a  quarantined for another .*rejoins automatically", "^no redundancy: one more failure stops locking$")
-	expectScreen(t, set, []string{"doctor"}, "^warning  quorum available; no redundancy", "^warning  store a: quarantined")
+	expectOutput(t, set, []string{"status"}, "^a  quarantined for another .*rejoins automatically", "^no redundancy: one more failure stops locking$")
+	expectOutput(t, set, []string{"doctor"}, "^warning  quorum available; no redundancy", "^warning  store a: quarantined")
 	nodes[1].RestartEmpty()
 	for _, args := range [][]string{{"status"}, {"run", "--try", "a", "--", "true"}, {"run", "--try", "b", "--", "true"}, {"run", "--try", "c", "--", "true"}} {
 		if text := run(t, set, args...).expect(exit.Outage).stderr.String(); strings.Contains(text, "init") || !strings.Contains(text, "rejoins") {
@@ -154,7 +143,7 @@ func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 	for _, n := range nodes {
 		n.RestartEmpty()
 	}
-	expectScreen(t, set, []string{"status"}, "^a  quarantined .*uninitialized", "run quorum init")
+	expectOutput(t, set, []string{"status"}, "^a  quarantined .*uninitialized", "run quorum init")
 	run(t, set, "run", "--try", "key", "--", "true").expect(exit.Outage).mentions("run quorum init")
 }
 
@@ -163,12 +152,12 @@ func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
 	_, set := newRedisSet(t, 1)
 	hold(t, set, "job", "--label", "nightly")
 	const note = `"job" has been held by nightly .*quorum force job$`
-	expectScreen(t, set, []string{"status", "job"}, note)
-	expectScreen(t, set, []string{"list"}, "^KEY +HOLDER")
+	expectOutput(t, set, []string{"status", "job"}, note)
+	expectOutput(t, set, []string{"list"}, "^KEY +HOLDER")
 	waiter := begin(t, set, "run", "job", "--", "true")
 	eventually(t, time.Minute, "the waiter to block", func() bool { return strings.Contains(waiter.stderr.String(), "queue position") })
-	expectScreen(t, set, []string{"status"}, note, "1 client is waiting")
-	expectScreen(t, set, []string{"doctor"}, note)
+	expectOutput(t, set, []string{"status"}, note, "1 client is waiting")
+	expectOutput(t, set, []string{"doctor"}, note)
 	run(t, set, "force", "--yes", "job").expect(0)
 	waiter.expect(0)
 }
@@ -188,9 +177,9 @@ func TestAnUnfinishedChangeIsReported(t *testing.T) {
 	}
 	run(t, old, with("change", "opened")...).expect(0)
 	const note = "membership change is at stage opened.*quorum change apply"
-	expectScreen(t, old, with("status"), note)
-	expectScreen(t, old, with("doctor"), "^warning .*"+note)
-	expectScreen(t, old, append([]string{"status"}, maxTTL...), "^b  configuration mismatch: a membership change is in progress", "quorum change apply")
+	expectOutput(t, old, with("status"), note)
+	expectOutput(t, old, with("doctor"), "^warning .*"+note)
+	expectOutput(t, old, append([]string{"status"}, maxTTL...), "^b  configuration mismatch: a membership change is in progress", "quorum change apply")
 
 	run(t, old, with("change", "done")...).expect(0)
 	run(t, old, with("change", "abandon")...).expect(exit.Mismatch).output("stage: done", "already complete")

@@ -28,8 +28,7 @@ func TestOperatorCanReadASemaphoreAndFreeASlot(t *testing.T) {
 		t.Fatalf("got slots %+v, want two holders and a waiter", used)
 	}
 	status := run(t, set, "status", "pool").expect(exit.Held)
-	expectScreen(t, set, []string{"status", "pool"}, "^2 of 2 slots are held$")
-	status.output("2 of 2 slots are held: see quorum status pool#1 and so on", "first (", "second (", "1 client is waiting")
+	status.output("2 of 2 slots are held\n", "first (", "second (", "1 client is waiting")
 	for i, h := range used.Holders {
 		if row := fmt.Sprintf(`(?m)^%d +%s +%d$`, i+1, regexp.QuoteMeta(h.Label), h.Token); !regexp.MustCompile(row).MatchString(status.stdout.String()) {
 			t.Errorf("status lacks the row %s:\n%s", row, status.stdout)

@@ -21,7 +21,7 @@ func (s *sharedSet) status(query statusQuery) (int, string) {
 }
 
 func TestStatusApprovesOnlyWhatItHasChecked(t *testing.T) {
-	const approval, outage, fragile = "1 more store may fail", "too few stores are available", `the holder of "job" could lose the lock`
+	const approval, outage, fragile = "tolerates 1 more store failure", "too few stores are available", `the holder of "job" could lose the lock`
 	spare := statusQuery{checksSpare: true, spare: 1}
 	slow, denied := faults{emptyPages: crowded}, faults{listErr: fs.ErrPermission}
 	isJob := func(key string) bool { return key == "job" }
@@ -42,14 +42,14 @@ func TestStatusApprovesOnlyWhatItHasChecked(t *testing.T) {
 		"a lock that a store cannot read": {size: 3, faults: []faults{{down: isJob}}, query: spare, code: exit.Outage, want: []string{"!" + approval}},
 		"an endless listing": {
 			size: 3, faults: thrice(faults{emptyPages: endless}), query: spare, code: exit.Outage,
-			want: []string{"listing the keys of a, b, c timed out after 5m", "--spare 1 KEY", "no other store may fail", "!" + outage}},
+			want: []string{"listing the keys of a, b, c timed out after 5m", "--spare 1 KEY", "redundancy unknown", "!" + outage}},
 		"an endless listing as JSON": {
 			size: 3, faults: thrice(faults{emptyPages: endless}), query: statusQuery{checksSpare: true, spare: 1, asJSON: true}, code: exit.Outage,
 			want: []string{`"given": true`, `"spare": 0`, `"held_complete": false`}},
 		"no store may be listed": {
 			size: 3, faults: thrice(denied), query: spare, code: exit.Outage, want: []string{"a, b, c: permission denied", "--spare 1 KEY", "!" + approval, "!" + outage}},
 		"a store fails during the listing": {
-			size: 3, faults: []faults{{emptyPages: crowded, downAtPage: crowded / 2}, slow, slow}, query: spare, code: exit.Outage, want: []string{"a  unreachable"}},
+			size: 3, faults: []faults{{emptyPages: crowded, downAtPage: crowded / 2}, slow, slow}, query: spare, code: exit.Outage, want: []string{"a  failed: connection refused"}},
 
 		"one store may not be listed": {size: 3, faults: []faults{denied}, query: spare, want: []string{approval, "!quorum: "}},
 		"one store is crowded":        {size: 3, faults: []faults{slow}, query: spare, want: []string{approval}, maxPages: crowded / 2},

@@ -149,7 +149,7 @@ func (w *Watcher) pollStores(ctx context.Context) {
 		w.history.recordStores(now, stores, CanLock(status))
 		s.At = now
 		s.Given = CanLock(status)
-		s.Answer = Terminal{}.Availability(status)
+		s.Answer = Availability(status)
 		s.Spare = spare
 		s.Need, s.Stores = need.Need, stores
 		if w.scan != nil {
