@@ -128,12 +128,8 @@ func (w *Watcher) pollStores(ctx context.Context) {
 	if _, err := locker.Inspect(ctx, ""); !errors.As(err, &need) { // an empty key fails without I/O, and the error has the quorum size
 		need.Need = 1
 	}
-	var words Wording = Terminal{}
 	restarted := AllQuarantined(status.Stores) && w.WasUsed != nil && w.WasUsed(ctx)
-	if restarted {
-		words = UsedSet{words}
-	}
-	stores, spare := newStores(words, status), words.Spare(status)
+	stores, spare := newStores(status, restarted), Spare(status)
 	switch {
 	case CanLock(status):
 	case HasMismatch(status.Stores): // other clients may still have a quorum
@@ -153,7 +149,7 @@ func (w *Watcher) pollStores(ctx context.Context) {
 		w.history.recordStores(now, stores, CanLock(status))
 		s.At = now
 		s.Given = CanLock(status)
-		s.Answer = Terminal{}.Availability(status)
+		s.Answer = Availability(status)
 		s.Spare = spare
 		s.Need, s.Stores = need.Need, stores
 		if w.scan != nil {
