@@ -23,7 +23,7 @@ const (
 	reasonNone         reason = iota // the request was invalid, or ended before it had a result
 	reasonHeld                       // another owner holds the lock
 	reasonNoQuorum                   // too few stores are available
-	reasonLeftovers                  // stores still have votes that this Locker has released
+	reasonLeftovers                  // stores still have votes that this Locker has released, or waiters that do not use their turns
 	reasonStageUnknown               // too few stores agree on the stage of a membership change
 	reasonMismatch                   // a configuration mismatch in the set of stores or the number of slots
 	reasonExpired                    // the attempt took longer than the TTL
@@ -188,6 +188,9 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	case p.blocked.Own != 0:
 		p.retry = retryReleased
 		p.failed = l
+	case n.End == core.EndDecided && n.Failure == core.FailureHeld && l.retryWithoutHolder() != retryNone:
+		p.retry = l.retryWithoutHolder()
+		p.failed = l
 	case l.mayHaveMissedMove(n, f):
 		p.retry = retryMoved
 		p.interrupted = f
@@ -272,7 +275,24 @@ func (l *Lease) diagnose(now clock.Instant, n core.Notice, why core.Failure) *fa
 			return l.backend().blameLeftovers(f, o.Stores)
 		}
 	}
+	if f.reason == reasonHeld && n.Failure == core.FailureHeld {
+		f.reason = l.reasonAfterRejection(n.End)
+	}
 	return f.build()
+}
+
+// reasonAfterRejection returns reasonHeld for a wait that has ended after a rejection, unless it has ended before
+// the stores could show that anybody holds the lock.
+func (l *Lease) reasonAfterRejection(end core.End) reason {
+	switch {
+	case l.pending.idle || l.pending.forcedOut: // the reason does not come from the lease's own rejections
+		return reasonHeld
+	case l.machine.HeardTooFew() && end == core.EndWaitLimit:
+		return reasonNoQuorum
+	case l.machine.HeardTooFew() || l.machine.MetOnlyQueues():
+		return reasonNone
+	}
+	return reasonHeld
 }
 
 // report returns the lease's operation, key and votes.

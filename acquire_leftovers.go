@@ -28,7 +28,7 @@ func (l *Lease) trackLeftovers(orphaned bool) {
 		l.settings.onWithdrawn()
 	}
 	votes := l.machine.Leftovers()
-	repeats := l.pending != nil && l.pending.retry == retryReleased
+	repeats := l.pending != nil && l.pending.retry.followsRejection()
 	if ordinaryLoser := votes.Lost && votes.Failed == 0 && !repeats; ordinaryLoser && l.leftovers == nil {
 		return // otherwise the contenders for a held lock would keep waiting for each other
 	}
@@ -135,14 +135,14 @@ func (a *acquisition) awaitReleases() bool {
 		a.pending.blocked.Own = remaining
 		return true
 	}
-	f := *a.failure
-	f.report.Took = a.settings.clock.Now().Sub(a.begin)
 	switch {
 	case a.ctx.Err() != nil:
-		a.failure = f.replacedBy(reasonNone, a.ctx.Err())
+		a.replaceFailure(reasonNone, a.ctx.Err())
 	case a.locker.isClosed():
-		a.failure = f.replacedBy(reasonNone, ErrClosed)
+		a.replaceFailure(reasonNone, ErrClosed)
 	default:
+		f := *a.failure
+		f.report.Took = a.settings.clock.Now().Sub(a.begin)
 		a.failure = b.blameLeftovers(f, remaining)
 	}
 	return false

@@ -20,7 +20,8 @@ import "github.com/quorumlock/quorum/clock"
 //	  A quorum needs no suspect store that has yet to respond                FailureHeld
 //	  Otherwise                                                              waits for suspect stores
 //
-//	The caller stops during an attempt, and has no earlier result (cancelReason):
+//	The caller stops during an attempt, and has no earlier result (interruptedReason):
+//	  Rejections do not rule out a quorum, and a response is awaited         never FailureHeld
 //	  No pending response could still show contention (mayBeHeld)            as in failureReason
 //	  A store reported a holder                                              FailureHeld
 //	  Otherwise                                                              FailureNone
@@ -41,7 +42,7 @@ import "github.com/quorumlock/quorum/clock"
 //	  A quorum has since reported a holder                                   FailureHeld
 //
 // A slow store may still report a holder. Unless [Quorum.outage] confirms FailureNoQuorum, an attempt therefore
-// waits for pending responses until its deadline, and [Lease.finish] reports FailureNone after a cancellation.
+// waits for pending responses until its deadline, and interruptedReason reports FailureNone after a cancellation.
 
 // failureReason distinguishes contention, an outage and a configuration mismatch. The failure is
 // contention if a store reported another holder and the contended stores' votes would have
@@ -100,7 +101,24 @@ func (q *Quorum) suspectStores() (stores Mask) {
 // outage reports whether the stores that have failed or timed out rule out a quorum.
 func (q *Quorum) outage() bool { return !q.cfg.Rule.Met(q.mayGrant() | q.awaited()) }
 
-// cancelReason is like failureReason for an attempt that the caller cancels. Stores with
+// ruledOutByRejections reports whether the stores that have not reported a holder lack a quorum.
+func (q *Quorum) ruledOutByRejections() bool {
+	return !q.cfg.Rule.Met(Full(len(q.members)) &^ q.Contended())
+}
+
+// interruptedReason returns what the responses so far prove about an attempt that the caller ends. A rejection
+// by a minority proves nothing, because its cause may be a leftover vote.
+func (q *Quorum) interruptedReason(end End) Failure {
+	why := q.cancelReason()
+	unprovenHolder := why == FailureHeld && !q.ruledOutByRejections() && q.awaited() != 0
+	unprovenOutage := why == FailureNoQuorum && end == EndCancelled && !q.outage()
+	if unprovenHolder || unprovenOutage {
+		return FailureNone
+	}
+	return why
+}
+
+// cancelReason is like failureReason for an attempt that ends early. Stores with
 // outstanding responses are treated as not queried. It returns FailureNone if those responses
 // could still indicate either contention or an outage.
 func (q *Quorum) cancelReason() Failure {

@@ -316,7 +316,7 @@ var errorCases = []struct {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		return errorOf(b.locker(quorum.AskOrder(quorum.AllAtOnce)).TryAcquire(ctx, "k"))
-	}, "ErrHeld DeadlineExceeded", errDown},
+	}, "DeadlineExceeded", errDown},
 	{"a long key and long words of a store", func(t *testing.T, b *bed) error {
 		b.faultAll(storetest.VerbAcquire, storetest.Fail(errors.New(strings.Repeat("very long\nwords ", 50))))
 		return errorOf(b.locker(oneByOne).TryAcquire(t.Context(), strings.Repeat("schlüssel ", 40)))

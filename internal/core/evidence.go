@@ -1,0 +1,50 @@
+package core
+
+import "time"
+
+// A rejection does not prove that the lock is held. Its cause may be the queue entry of a client that has
+// crashed or given up, or the vote of another attempt that fails too. This file tells the Locker what the
+// responses to a failed acquisition show, so that it can repeat the acquisition or withhold ErrHeld.
+
+// evidence summarizes the responses to all attempts of a lease.
+type evidence struct {
+	responded Mask // the stores that granted a vote, or would if the key were free
+	voted     bool // a store has granted a vote, even after the attempt had ended
+	holder    bool // a store has reported the vote of another owner
+}
+
+// note records the response to an Acquire.
+func (e *evidence) note(cfg *Config, store int, a Response) {
+	if a.Outcome == Granted || a.Outcome.mustWait() {
+		e.responded = e.responded.With(store)
+	}
+	e.voted = e.voted || a.Outcome == Granted || a.Share.Split
+	e.holder = e.holder || (a.Outcome == Contended && !rejectedByQueue(a, TurnWait(cfg.CallLimit)))
+}
+
+// TurnWait returns how long a single attempt waits for the turns of other clients to end.
+func TurnWait(callLimit time.Duration) time.Duration { return 2 * callLimit }
+
+// rejectedByQueue reports whether only the store's queue has caused a rejection. A vote without a label
+// looks like a turn, so whatever outlasts longestTurn counts as a vote.
+func rejectedByQueue(a Response, longestTurn time.Duration) bool {
+	return a.Ticket > 0 && a.Label == "" && a.Readers == 0 && a.Left <= longestTurn
+}
+
+// MetOnlyQueues reports whether stores have responded to an acquisition, and none of them has reported another
+// owner's vote.
+func (l *Lease) MetOnlyQueues() bool { return l.evidence.responded != 0 && !l.evidence.holder }
+
+// HeardTooFew reports whether stores have responded to an acquisition, but too few to tell a held lock from
+// an outage.
+func (l *Lease) HeardTooFew() bool {
+	responded := l.evidence.responded
+	return responded != 0 && !l.cfg.Rule.Met(responded) && !l.q.ruledOutByRejections()
+}
+
+// MayHaveSplit reports whether a failed attempt had a vote that may have kept a concurrent attempt from a quorum.
+// That is ruled out if the competitors have a quorum without it, or if their votes are too old for an attempt.
+func (l *Lease) MayHaveSplit() bool {
+	competitors := l.q.membersWhere(func(m *member) bool { return m.retriable() && !m.oldHolder })
+	return l.evidence.voted && competitors != 0 && !l.q.outvoted()
+}
