@@ -194,6 +194,9 @@ func (l *Lease) acquireFailed(now clock.Instant, n core.Notice) {
 	case l.mayHaveMissedMove(n, f):
 		p.retry = retryMoved
 		p.interrupted = f
+	case f.mayBeOutage():
+		p.retry = retryLagging
+		p.failed = l
 	default:
 		l.emitFailure(now, f.err())
 	}

@@ -48,3 +48,24 @@ func (l *Lease) MayHaveSplit() bool {
 	competitors := l.q.membersWhere(func(m *member) bool { return m.retriable() && !m.oldHolder })
 	return l.evidence.voted && competitors != 0 && !l.q.outvoted()
 }
+
+// ConfirmsMismatch reports whether the sets that the stores serve show that a client of the set own is configured
+// incorrectly. An empty store adopts the set of its first client, so it is no evidence for that set. Only a
+// membership change makes a store serve own together with another set or the behind flag. The stores that reject
+// own have then missed that change, and [CatchUp] updates them.
+func ConfirmsMismatch(isQuorum func(Mask) bool, own Fingerprint, readings []SetsResponse) bool {
+	var admitting, silent Mask
+	changed := false
+	for i, r := range readings {
+		if !r.Responded {
+			silent = silent.With(i)
+		} else if r.Sets.IsEmpty() || r.Sets.Has(own) {
+			admitting = admitting.With(i)
+			changed = changed || (r.Sets.Has(own) && r.Sets != FingerprintsOf(own))
+		}
+	}
+	if !isQuorum(admitting) {
+		return !isQuorum(admitting | silent)
+	}
+	return !changed && admitting != Full(len(readings))
+}

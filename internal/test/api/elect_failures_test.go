@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -220,6 +221,32 @@ func TestLogOfAStandbyBacksOff(t *testing.T) {
 			if n := strings.Count(strings.Join(log.take(), "\n"), "waiting for a lock that is held"); n < c.low || n > c.high {
 				t.Errorf("got %d lines in %v, want %d to %d", n, c.wait, c.low, c.high)
 			}
+		}
+	})
+}
+
+// The third store misses a membership change, and then the other two restart.
+func TestOutageDoesNotEndAnElection(t *testing.T) {
+	inLossyBubble(t, 4, func(t *testing.T, b *bed) {
+		lockerFor := func(first, second, third int) *quorum.Locker {
+			return b.lockerOf(mustCombine(t, quorum.Consensus(), b.spoil[first], b.spoil[second], b.spoil[third]))
+		}
+		b.acquireAbove(lockerFor(0, 1, 2), "other", 0)
+		b.inject(storetest.Always(refuseConnection), 2)
+		report, err := quorum.Change(t.Context(), lockerFor(0, 1, 2), lockerFor(0, 3, 2), quorum.ChangeDone)
+		if report == nil || report.Stage != quorum.ChangeDone {
+			t.Fatalf("Change = %+v, %v", report, err)
+		}
+		time.Sleep(time.Minute)
+		b.restart(true, 0, 3)
+		b.inject(storetest.Always(storetest.Latency(time.Millisecond)), 0, 2, 3)
+
+		if _, err := lockerFor(0, 3, 2).TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("TryAcquire = %v, want ErrNoQuorum", err)
+		}
+		lead := func(context.Context, *quorum.Lease) error { return nil }
+		if err := lockerFor(0, 3, 2).Elect(t.Context(), "k", lead, quorum.Wait(10*time.Minute)); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -1,0 +1,44 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/quorumlock/quorum/internal/core"
+)
+
+// If every store is either in quarantine or serves another set, the client may list new stores that no
+// membership change has added, which is a mismatch. The stores in quarantine may also have restarted while
+// the others have missed a change, which is an outage. This file tells the two apart.
+
+// mayBeOutage reports whether f, which may be nil, is a mismatch that depends on stores in quarantine.
+func (f *failure) mayBeOutage() bool {
+	return f != nil && f.reason == reasonMismatch && hasQuarantine(f.report.Votes)
+}
+
+func hasQuarantine(votes []Vote) bool {
+	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Outcome == OutcomeQuarantined || hasQuarantine(v.Votes) })
+}
+
+// awaitLaggingStores reads which sets the stores serve. If that shows an outage, it replaces the failure of the call,
+// and reports whether the caller waits for another attempt.
+func (a *acquisition) awaitLaggingStores() bool {
+	b, ctx, pause := a.backend, a.ctx, stagePause
+	if a.wait > 0 {
+		left := max(a.wait-a.settings.clock.Now().Sub(a.begin), 0)
+		limited, cancel := context.WithTimeout(ctx, left)
+		defer cancel()
+		ctx, pause = limited, min(pause, left)
+	}
+	isQuorum := func(stores core.Mask) bool { return b.set.shape.IsQuorum(stores.Has) }
+	if core.ConfirmsMismatch(isQuorum, b.recovery.Request.Set, b.recovery.ServedSets(ctx, b.recovery.Stores)) {
+		return false
+	}
+	a.failure, a.interruption = cmp.Or(a.interruption, a.failure).replacedBy(reasonNoQuorum), nil
+	if err := ctx.Err(); err != nil {
+		a.failure = a.failure.endedBy(err)
+		return false
+	}
+	return a.settings.wait != 0 && !a.settings.failOnOutage && a.pauseUpTo(pause)
+}
