@@ -32,9 +32,8 @@ func TestAdmittedWaiterDoesNotPark(t *testing.T) {
 	}
 }
 
-// If a wait ends with responses outstanding, the error does not depend on their order. Stores that
-// have not responded are treated as not queried.
-func TestWaitTimeoutWithPendingResponsesReportsHeld(t *testing.T) {
+// One rejection may come from a leftover vote, so a wait that ends with responses outstanding has no result.
+func TestWaitTimeoutWithPendingResponsesReportsNoHolder(t *testing.T) {
 	for _, order := range []core.Order{core.InOrder, core.FirstThenRest} {
 		cfg := core.LeaseConfig{Config: config(5, 0), Wait: 100 * time.Millisecond}
 		cfg.Request.Order = order
@@ -58,8 +57,8 @@ func TestWaitTimeoutWithPendingResponsesReportsHeld(t *testing.T) {
 				failures = append(failures, n.Failure)
 			}
 		}
-		if len(failures) != 1 || failures[0] != core.FailureHeld {
-			t.Errorf("order %v: the wait failed with %v, want held", order, failures)
+		if len(failures) != 1 || failures[0] != core.FailureNone {
+			t.Errorf("order %v: the wait failed with %v, want no reason", order, failures)
 		}
 	}
 }
