@@ -253,3 +253,31 @@ func TestAttemptThatSplitTheVotesIsRepeated(t *testing.T) {
 		must(t, b.locker(quorum.TTL(r.TTL)), "k", quorum.Wait(0))
 	})
 }
+
+// The other reader has released its lock, but the release has missed one store.
+func TestLeftoverVoteOfAReaderDoesNotPreventAPromotion(t *testing.T) {
+	for missed := range 3 {
+		t.Run(fmt.Sprint("store ", missed), func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				v := b.view()
+				reader, other := must(t, b.locker(), "k", quorum.Shared()), must(t, b.lockerOn(v), "k", quorum.Shared())
+				b.settle()
+				if _, err := reader.Promote(t.Context()); !errors.Is(err, quorum.ErrHeld) {
+					t.Fatalf("Promote beside another reader = %v, want ErrHeld", err)
+				}
+				v.inject(storetest.Always(refuseConnection), missed)
+				if err := other.Release(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				b.leaveQueueEntries("k", 1)
+				writer, err := reader.Promote(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if time.Sleep(time.Minute); writer.Err() != nil {
+					t.Error(writer.Err())
+				}
+			})
+		})
+	}
+}
