@@ -10,18 +10,17 @@ import (
 
 // process is a client or an operator. It has its own clock and its own links to the stores.
 type process struct {
-	sim         *simulation
-	name        string
-	random      *random
-	clock       *processClock
-	latency     time.Duration // the longest delay of a message without a fault
-	lateLimit   time.Duration // the longest delay of a late or duplicated request
-	ttl         time.Duration // the default TTL, if MaxTTL allows it
-	ranksByCost bool          // false also stands for an earlier release, which ranks the stores differently
-	cutOff      atomic.Uint32 // a storeMask of the stores that it cannot reach, which the timeline does not record because they excuse nothing
-	blind       atomic.Bool   // its queries for the stage fail, which excuses nothing either
-	floor       int64         // the lowest token that its acquisitions request
-	onStage     func()        // if set, called when one of its requests changes the stage of a store
+	sim       *simulation
+	name      string
+	random    *random
+	clock     *processClock
+	latency   time.Duration // the longest delay of a message without a fault
+	lateLimit time.Duration // the longest delay of a late or duplicated request
+	ttl       time.Duration // the default TTL, if MaxTTL allows it
+	cutOff    atomic.Uint32 // a storeMask of the stores that it cannot reach, which the timeline does not record because they excuse nothing
+	blind     atomic.Bool   // its queries for the stage fail, which excuses nothing either
+	floor     int64         // the lowest token that its acquisitions request
+	onStage   func()        // if set, called when one of its requests changes the stage of a store
 
 	wrap func(id int, store fullStore) fullStore // if set, replaces each store behind its links
 }
@@ -31,7 +30,7 @@ func (s *simulation) newProcess(r *random, role string) *process {
 		sim: s, name: fmt.Sprint(role, s.processCount.Add(1)), random: r.fork(),
 		clock: &processClock{running: s.newClock(r)}, lateLimit: lateLimit, ttl: pick(r, s.maxTTLs...),
 	}
-	p.ranksByCost = (!r.oneIn(8) || s.strict) && s.on[useCosts] // strict mode has only current clients
+	r.next() // without this draw, the seeds in known_test.go and bugs_test.go would produce other scenarios
 	if latency := pick[time.Duration](r, 1, 5, 30) * time.Millisecond; s.on[useLatency] {
 		p.latency = latency
 	}
