@@ -11,8 +11,7 @@ import (
 )
 
 // claim tells other clients that one client is performing a recovery task: the scans or the copy. It is
-// advisory, because concurrent recoveries are safe. Clients of earlier releases ignore claims, and drop
-// them when they write the record.
+// advisory, because concurrent recoveries are safe.
 type claim struct {
 	By      string        `json:"by"`
 	Until   time.Time     `json:"until"`

@@ -9,7 +9,7 @@ import (
 )
 
 // RecordKey is the reserved key under which each store keeps its own recovery record. The record is
-// stored as a value with the zero version, which clients of earlier releases never copy.
+// stored as a value with the zero version, so it is never copied to another store.
 const RecordKey = "#recovery"
 
 const (
@@ -32,13 +32,10 @@ type record struct {
 // progress is valid only for the epoch with its Base, but see [restoration.storedWait].
 type progress struct {
 	Base      int64     `json:"base"`
-	After     string    `json:"after,omitempty"`     // all keys up to this one have been copied
-	Uncovered bool      `json:"uncovered,omitempty"` // some were copied from stores that did not cover the set
+	Uncovered bool      `json:"uncovered,omitempty"` // some keys were copied from stores that did not cover the set
 	WaitUntil time.Time `json:"wait_until,omitzero"` // when to stop waiting for unavailable stores
-	Scan      scan      `json:"scan,omitzero"`       // replaces After if the keys take more than one page
+	Scan      scan      `json:"scan,omitzero"`
 }
-
-func (p progress) started() bool { return p.After != "" || p.Scan.started() }
 
 // in returns the progress that was made in an epoch.
 func (p progress) in(e Epoch) progress {
@@ -48,7 +45,7 @@ func (p progress) in(e Epoch) progress {
 	return p
 }
 
-// decodeRecord treats an unreadable record as missing, which restarts the copy.
+// decodeRecord ignores unknown fields and treats an unreadable record as missing. At worst, the copy restarts.
 func decodeRecord(v register.Value) (r record) {
 	if json.Unmarshal([]byte(v.Text), &r) != nil {
 		return record{}
@@ -81,7 +78,7 @@ type Health struct {
 	Complete bool
 	LostAt   time.Time // when a possible loss was detected; zero if not within the last day
 	// EmptyAt is like LostAt for a recovery that found no value at all, as it also does in a set
-	// that never had any. It is stored separately because doctor, in every release, fails on LostAt.
+	// that never had any. It is stored separately because doctor fails on LostAt.
 	EmptyAt time.Time
 }
 

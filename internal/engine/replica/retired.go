@@ -12,7 +12,7 @@ import (
 
 // When a membership change takes a set out of use, it writes a retirement record: a lock value under a
 // reserved key that contains the set's fingerprint. The fingerprint cannot be added to the sets that a
-// store serves, because earlier releases reject a store with an additional one. Like any other value,
+// store serves, because an additional one means that a change is in progress. Like any other value,
 // the record is restored after data loss and copied by later changes.
 
 const (

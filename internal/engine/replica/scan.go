@@ -11,8 +11,6 @@ import (
 // scan is the progress of a restoration, which copies values from source stores to target stores. It
 // proceeds in rounds, each of which lists the next page of every source and copies those keys in sorted
 // order. The scan is saved in the targets, so no client has to list all keys before it can make progress.
-//
-// Clients of earlier releases ignore a scan, and drop it when they save their own progress.
 type scan struct {
 	Round int `json:"round"` // saved as zero until a value has been found
 	// Cursors has the start of the current page of each source, by sourceID. All keys of the earlier
@@ -63,7 +61,6 @@ type round struct {
 	digest string   // identifies the bounds of the pages
 	next   scan     // the position once all keys have been copied
 	last   bool     // no source has a further page
-	whole  bool     // the pages contain all keys of the sources
 }
 
 // listRound lists the pages at a position. A source that lost data or restarted while it was being
@@ -102,7 +99,6 @@ func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) r
 	}
 	slices.Sort(bounds) // clients may order the stores differently
 	r.digest = digest(bounds)
-	r.whole = r.last && len(at.Cursors) == 0
 	r.keys = slices.DeleteFunc(slices.Concat(pages...), func(key string) bool { return key == RecordKey })
 	slices.Sort(r.keys)
 	r.keys = slices.Compact(r.keys)
