@@ -119,7 +119,6 @@ func (c *change) retire(ctx context.Context, w work) {
 func (c *change) replicas(w work) *replica.Set {
 	all := c.Replicas
 	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
-	set.InUse = w.kind == core.WorkCopy
 	set.WriteQuorum = func(ctx context.Context) replica.Quorum {
 		responses := c.Stores.read(ctx, w.usable, func([]core.SetsResponse) bool { return false })
 		return WriteQuorum(c.From, c.To, c.Joint.Set, responses)
@@ -138,8 +137,8 @@ func (c *change) replicas(w work) *replica.Set {
 }
 
 // unresponsive wraps a store that is not usable. It fails the first call of Epoch, with which a copy
-// begins, so the store is skipped. If the other stores do not suffice, it is queried again before any of
-// its values are given up.
+// begins, so the store is skipped. If the other stores do not suffice, it is queried again, because
+// the copy must then wait for it.
 type unresponsive struct {
 	replica.Store
 	queried atomic.Bool

@@ -149,8 +149,7 @@ func (r *restoration) task() string {
 }
 
 // needsClaim reports whether the client must have the claim to copy a round's keys. If values may be lost,
-// every client copies, because the wait for unavailable stores and the report of a loss depend on what each
-// client has seen.
+// every client copies, because the report of a loss depends on what each client has seen.
 func (r *restoration) needsClaim(pages round) bool {
 	short := len(pages.keys) <= concurrency && pages.last // copying so few keys takes no longer than claiming them
 	return r.covered && !short

@@ -29,12 +29,11 @@ type record struct {
 	Claims map[string]claim `json:"claims,omitempty"` // by task
 }
 
-// progress is valid only for the epoch with its Base, but see [restoration.storedWait].
+// progress is valid only for the epoch with its Base.
 type progress struct {
-	Base      int64     `json:"base"`
-	Uncovered bool      `json:"uncovered,omitempty"` // some keys were copied from stores that did not cover the set
-	WaitUntil time.Time `json:"wait_until,omitzero"` // when to stop waiting for unavailable stores
-	Scan      scan      `json:"scan,omitzero"`
+	Base      int64 `json:"base"`
+	Uncovered bool  `json:"uncovered,omitempty"` // some keys were copied from stores that did not cover the set
+	Scan      scan  `json:"scan,omitzero"`
 }
 
 // in returns the progress that was made in an epoch.

@@ -302,7 +302,7 @@ func TestTickSurvivesABriefOutageAfterTwoRestarts(t *testing.T) {
 	}
 }
 
-// One store returns empty after 10 s, and its recovery waits in vain for another.
+// One store returns empty after 10 s, and its quarantine waits in vain for another, which returns last.
 func TestOnceRecordsASuccessAfterTheLongestRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
@@ -311,6 +311,7 @@ func TestOnceRecordsASuccessAfterTheLongestRecovery(t *testing.T) {
 			b.memory[0].Restart(false)
 			b.disconnect(0, 2)
 			time.AfterFunc(10*time.Second, func() { b.heal(0) })
+			time.AfterFunc(150*time.Second, func() { b.heal(2) })
 			return nil
 		})
 		if err != nil {
@@ -319,23 +320,44 @@ func TestOnceRecordsASuccessAfterTheLongestRecovery(t *testing.T) {
 	})
 }
 
-func TestOnceWorksAfterTheQuarantineOfANewSetThatLacksAStore(t *testing.T) {
-	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
-		for _, m := range b.memory {
-			m.Restart(false) // like a server that was never used
-		}
-		b.disconnect(2)
-		start := time.Now()
-		if err := b.locker().Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { return nil }); err != nil {
-			t.Error(err)
-		}
-		within(t, "the first run", time.Since(start), time.Minute, time.Minute+10*time.Second)
-	})
+// In the second case, the stores that respond look like those of a new set.
+func TestTickSurvivesWhileItsLastCopyIsUnreachable(t *testing.T) {
+	for name, restarts := range map[string][]int{"one restart": {0}, "two restarts": {0, 1}} {
+		t.Run(name, func(t *testing.T) {
+			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+				runs := 0
+				job := func(context.Context, *quorum.Lease) error { runs++; return nil }
+				first := b.locker()
+				b.disconnect(1)
+				if err := first.Once(t.Context(), "job", "1", job); err != nil {
+					t.Fatal(err)
+				}
+				_ = first.Close(t.Context())
+				b.heal(1)
+				for _, i := range restarts {
+					b.memory[i].Restart(false)
+				}
+				b.disconnect(2)
+				l := b.locker()
+				err := l.Once(t.Context(), "job", "1", job, quorum.Wait(10*time.Minute))
+				if !errors.Is(err, quorum.ErrNoQuorum) || !strings.Contains(err.Error(), "start empty servers") {
+					t.Errorf("Once = %v, want ErrNoQuorum with a remedy", err)
+				}
+				if _, err := l.TryAcquire(t.Context(), "plain"); err != nil {
+					t.Errorf("a plain lock is unavailable: %v", err)
+				}
+				b.heal(2)
+				if err := l.Once(t.Context(), "job", "1", job); err != nil || runs != 1 {
+					t.Errorf("Once = %v after %d runs of a recorded tick, want one run", err, runs)
+				}
+			})
+		})
+	}
 }
 
 // No client runs, so the command itself ends the quarantines, while the only store with the tick is away.
-func TestChangeWaitsOnceForTheLastCopyOfATick(t *testing.T) {
-	for name, returns := range map[string]bool{"the store returns": true, "the store is gone": false} {
+func TestChangeWaitsForTheLastCopyOfATick(t *testing.T) {
+	for name, returns := range map[string]bool{"the store returns": true, "an empty server replaces the store": false} {
 		t.Run(name, func(t *testing.T) {
 			inLossyBubble(t, 4, func(t *testing.T, b *bed) {
 				r, runs := rollout{b, threeStores, layout{stores: []int{1, 2, 3}}}, 0
@@ -351,13 +373,17 @@ func TestChangeWaitsOnceForTheLastCopyOfATick(t *testing.T) {
 				b.memory[1].Restart(true)
 				b.memory[2].Restart(false)
 				b.disconnect(0)
-				if _, err := r.attempt(quorum.ChangeDone, time.Minute); !errors.Is(err, quorum.ErrNoQuorum) {
-					t.Errorf("Change = %v, want ErrNoQuorum", err)
+				for range 3 {
+					if _, err := r.attempt(quorum.ChangeDone, time.Minute); !errors.Is(err, quorum.ErrNoQuorum) {
+						t.Errorf("Change = %v, want ErrNoQuorum", err)
+					}
+					time.Sleep(time.Minute)
 				}
 
-				if returns {
-					b.heal(0)
+				if !returns {
+					b.memory[0].Restart(false)
 				}
+				b.heal(0)
 				r.change(quorum.ChangeDone)
 				if err := b.lockerFor(r.new).Once(t.Context(), "job", "1", job); err != nil || returns && runs != 1 {
 					t.Errorf("Once = %v after %d runs of a recorded tick", err, runs)
