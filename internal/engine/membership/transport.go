@@ -32,7 +32,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r core.Request) (r
 	begin := time.Now()
 	send := func() { reply = t.Transport.Send(ctx, store, r) }
 	if r.Verb == core.Raise {
-		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, send, func() replica.Store { return t.stores.inNewSet(ctx, store) })
+		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, 2*t.stores.Request.Limit, send, func() replica.Store { return t.stores.inNewSet(ctx, store) })
 		return reply
 	}
 	send()

@@ -8,7 +8,6 @@ import (
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/core/register"
-	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
@@ -108,19 +107,8 @@ func (u *Operation) Run(ctx context.Context) error {
 func (u *Operation) awaitRaise(ctx, calls context.Context, s Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*u.Request.Limit)
 	defer cancel()
-	store := NewStore(s, u.Request, 0)
-	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, maxRaisePause) {
-		// The store limits the read. Canceling it with ctx could close the connection.
-		a, err := read(calls, store, RecordKey)
-		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= u.Request.MaxTTL/2 {
-			return err == nil && a.Complete && ctx.Err() == nil
-		}
-		delay.Sleep(ctx, pause)
-	}
-	return false
+	return awaitComplete(ctx, calls, NewStore(s, u.Request, 0), u.Request.MaxTTL/2) && ctx.Err() == nil
 }
-
-const maxRaisePause = 50 * time.Millisecond
 
 // failOverdue records a timeout for the calls that have exceeded the limit of a request, so that the
 // caller can distinguish hung servers from those that it did not wait for.

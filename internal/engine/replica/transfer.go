@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // ErrNoDestination means that there are values, but too few of the new stores support them.
@@ -74,16 +75,16 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 // the raise and is not in quarantine shortly afterwards, it has lost nothing in between. RaisedAt tells
 // clients that find it incomplete in the meantime to wait for it, and not to report a loss.
 //
+// A concurrent raise also leaves the store incomplete for a moment, so KeepComplete first waits for that
+// to pass, for at most patience.
+//
 // If the store has left the set since the raise, moved returns it as a member of its next set.
 // Otherwise, it returns nil.
-func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, quarantine time.Duration, raise func(), moved func() Store) {
+func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, quarantine, patience time.Duration, raise func(), moved func() Store) {
 	store, start := s.Stores[i], c.Now()
-	complete := false
-	if store != nil {
-		h, err := Probe(ctx, store)
-		complete = err == nil && h.Complete
-	}
-	if !complete {
+	waiting, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if store == nil || !awaitComplete(waiting, ctx, store, quarantine/2) {
 		raise()
 		return
 	}
@@ -92,17 +93,43 @@ func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, quarantine
 		return nil
 	})
 	raise()
-	mark := func(store Store) error {
+	lostNothing := func(e Epoch) bool { return !e.Quarantined && c.Now().Sub(start) < quarantine/2 }
+	if markRaised(ctx, store, lostNothing) != nil {
+		if store = moved(); store != nil {
+			_ = markRaised(ctx, store, lostNothing)
+		}
+	}
+}
+
+// markRaised marks a store as complete if it has lost nothing. It checks the result, because a concurrent or
+// duplicated raise can outdate the mark.
+func markRaised(ctx context.Context, store Store, lostNothing func(Epoch) bool) error {
+	for range attempts {
 		e, err := store.Epoch(ctx)
-		if err == nil && !e.Quarantined && c.Now().Sub(start) < quarantine/2 {
-			err = store.MarkComplete(ctx, e.Base)
+		if err != nil || !lostNothing(e) {
+			return err
 		}
-		return err
-	}
-	if mark(store) != nil {
-		store = moved()
-		if store != nil {
-			_ = mark(store)
+		if err := store.MarkComplete(ctx, e.Base); err != nil {
+			return err
+		}
+		if h, err := Probe(ctx, store); err != nil || h.Complete {
+			return err
 		}
 	}
+	return nil
+}
+
+const maxRaisePause = 50 * time.Millisecond
+
+// awaitComplete reports whether a store is complete. While its latest raise is more recent than the given age,
+// it waits for that until ctx is done. The requests use calls, because canceling one could close the connection.
+func awaitComplete(ctx, calls context.Context, store Store, recent time.Duration) bool {
+	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, maxRaisePause) {
+		a, err := read(calls, store, RecordKey)
+		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= recent {
+			return err == nil && a.Complete
+		}
+		delay.Sleep(ctx, pause)
+	}
+	return false
 }
