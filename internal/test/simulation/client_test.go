@@ -20,6 +20,7 @@ type client struct {
 	oneCall      bool          // it is replaced after each call, like a cron job
 	follows      *change       // the latest change that it was configured for; guarded by deployment.mu
 	configuredAt time.Duration // when it was; guarded by deployment.mu
+	stopped      bool          // its program is closed; guarded by deployment.mu
 
 	ctx     context.Context // the parent of all calls
 	cancel  context.CancelFunc
@@ -171,6 +172,7 @@ func (c *client) stop(r *random, crash bool) {
 	}
 	c.closeLocker(ctx)
 	c.program.close(context.Background())
+	s.deployment.locked(func() { c.stopped = true })
 	s.timeline.end(s.now(), func(f *fault) bool { return f.process == c.process && f.effect == unconfigured })
 	s.background.Go(func() {
 		defer c.cancel()

@@ -182,6 +182,9 @@ func (s *simulation) rollOut(ctx context.Context, r *random, client *client, c *
 		}
 		sleep(ctx, time.Second)
 	}
+	if client.closing.Load() { // it has not been given the sets, but may still have a tick to record
+		return
+	}
 	s.deployment.locked(func() {
 		client.follows, client.configuredAt = c, s.now()
 		s.timeline.end(s.now()+readingInterval, func(f *fault) bool { return f.process == client.process && f.effect == unconfigured })
@@ -202,7 +205,7 @@ func (s *simulation) rollOutEarly(ctx context.Context, r *random, client *client
 func (s *simulation) enforce(c *change) {
 	s.deployment.locked(func() {
 		for _, client := range s.deployment.clients {
-			if !c.required && client.follows != c && !client.closing.Load() {
+			if !c.required && client.follows != c && !client.stopped {
 				s.timeline.add(fault{span: span{s.now(), never}, process: client.process, stores: allStores, effect: unconfigured})
 			}
 		}
