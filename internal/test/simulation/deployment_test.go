@@ -19,6 +19,15 @@ type change struct {
 	opening bool
 }
 
+// reversesMaxTTLOf reports whether earlier changed only MaxTTL and c changes it back. Either may be nil.
+func (c *change) reversesMaxTTLOf(earlier *change) bool {
+	if c == nil || earlier == nil {
+		return false
+	}
+	onlyMaxTTL := c.from.stores == c.to.stores && c.from.layout == c.to.layout
+	return onlyMaxTTL && c.from == earlier.to && c.to == earlier.from
+}
+
 // deployment tracks the running processes and the configuration that new clients receive.
 type deployment struct {
 	mu        sync.Mutex
@@ -32,6 +41,12 @@ func (d *deployment) locked(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f()
+}
+
+func (d *deployment) changeInProgress() *change {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.change
 }
 
 func (d *deployment) runningClients() []*client {

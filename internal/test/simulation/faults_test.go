@@ -103,6 +103,11 @@ func (s *simulation) checkStageKept() {
 	if s.timeline.delayedRequests(s.instant().since(lateLimit)) {
 		recent = recent.since(lateLimit)
 	}
+	for _, f := range s.timeline.faultsIn(nil, recent, unreachable|paused) { // a client without a quorum cannot notice the end
+		if f.to < never && s.timeline.blocksQuorum(f.stores, f.span) {
+			recent.from = min(recent.from, f.from-readingInterval)
+		}
+	}
 	for _, f := range s.timeline.faultsIn(nil, s.instant(), rolledBack) { // the replica may be older than the end of the change
 		recent.from = min(recent.from, f.from)
 	}

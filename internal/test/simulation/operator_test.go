@@ -285,6 +285,14 @@ func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stag
 	return report, tooLate
 }
 
+// explainBlockedCopy returns an excuse if a command has just failed while one store was unavailable and a raise
+// had left others incomplete, so that the rest did not cover the set.
+func (s *simulation) explainBlockedCopy(p *process, window span) *excuse {
+	end := s.instant().since(callLimit)
+	down, incomplete := s.timeline.affected(p, end, unavailable), s.timeline.affected(nil, end, raised)
+	return excuseInterruptedRaise.when(down != 0 && s.timeline.blocksQuorum(down|incomplete, window))
+}
+
 // mayReviveEarlierChange reports whether a delayed request of an abandoned or reversed change can
 // have been applied during c.
 func (s *simulation) mayReviveEarlierChange(c *change) bool {

@@ -27,7 +27,7 @@ const (
 	unconfigured                    // the process lacks the set that the stores require
 	strayVotes                      // votes may remain that nobody releases
 	crashed                         // the process is dead, which matters only to its own calls
-	stageLost                       // data loss may have erased the stage of a change
+	stageLost                       // data loss or a delayed request may have erased the stage of a change
 	behind                          // the store has missed a stage
 	raised                          // the process has raised the store, whose values are not marked complete yet
 	erased                          // the store has really lost data, unlike one that was only restarted, and has not recovered yet
