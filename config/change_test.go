@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/config"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 // A new set applies only to the stores configured in the same source.
@@ -276,6 +277,29 @@ func TestReloadCorrectsAListThatDiffersFromTheChangeInProgress(t *testing.T) {
 		s.change(setA, setB, quorum.ChangeJoining)
 		s.reload(fromAToB, "")
 		s.change(setA, setB, quorum.ChangeOpened, quorum.ChangeDone)
+	})
+}
+
+func TestReloadCorrectsTheListWhileAnOldStoreIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &service{t: t, servers: server("redis"), path: write(t, "locks.yaml", setB)}
+		var links []*storetest.Spoiled
+		open := s.servers.Open
+		s.servers.Open = func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+			store, err := open(ctx, dsn)
+			if dsn.Host != "d" || err != nil {
+				return store, err
+			}
+			links = append(links, storetest.Spoil(store))
+			t.Cleanup(links[len(links)-1].Close)
+			return links[len(links)-1], nil
+		}
+		s.set = s.load(s.path)
+		defer s.set.Close(t.Context())
+		s.reload(strings.Replace(fromBToE, "30s", "40s", 1), "")
+		s.change(setB, setE, quorum.ChangeJoining)
+		links[0].Set(storetest.Always(storetest.Fail(quorum.Undelivered(storetest.ErrSpoiled))))
+		s.reload(fromBToE, "")
 	})
 }
 
