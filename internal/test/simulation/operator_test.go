@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
 // operate performs the planned changes one after another. The operator makes mistakes that the
@@ -194,6 +195,9 @@ func (s *simulation) rollOut(ctx context.Context, r *random, client *client, c *
 // rollOutEarly gives a client the set after next as soon as c is opened.
 func (s *simulation) rollOutEarly(ctx context.Context, r *random, client *client, c *change, next storeSet) {
 	for s.idle(ctx, r, time.Second) && !s.stranded.Load() {
+		if s.timeline.affected(nil, s.instant(), stageLost) != 0 {
+			return // the client could take c for abandoned, and next for a correction of its new set
+		}
 		if s.deployment.isOpened(c) {
 			_ = client.reconfigure(c.to, next) // if this is rejected, the next rollOut repeats it
 			return
@@ -278,11 +282,20 @@ func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stag
 	s.tracef("%v called Change to %v: %v, %v", p, stage, report, err)
 	if tooLate = stage == quorum.ChangeOld && c.opening && errors.Is(err, quorum.ErrMismatch); tooLate {
 		s.excuse(excuseAbandonTooLate)
+	} else if errors.Is(err, replica.ErrBlocked) && s.needsRetiredStores(c) {
+		s.strand(excuseStageUnrecoverable)
 	} else {
 		s.judgeChange(bounded, p, c, stage, begin, report, err)
 	}
 	_, _ = from.Close(ctx), to.Close(ctx) // they hold no locks
 	return report, tooLate
+}
+
+// needsRetiredStores reports whether the stage of c is lost although some of its old servers are gone. If the
+// values must be restored too, the copy waits for those servers.
+func (s *simulation) needsRetiredStores(c *change) bool {
+	retired := s.timeline.affected(nil, span{never, never}, unreachable)
+	return c.from.stores&retired != 0 && s.timeline.affected(nil, s.instant(), stageLost) != 0
 }
 
 // explainBlockedCopy returns an excuse if a command has just failed while one store was unavailable and a raise
