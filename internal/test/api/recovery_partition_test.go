@@ -43,7 +43,7 @@ func (b *bed) wantJobsRecordedWithoutLastStore() {
 }
 
 // The claimant cannot reach the only store that still has the values. A client that reaches every store
-// finishes the recovery before the claimant gives up on that store.
+// finishes the recovery.
 func TestClaimantThatCannotReachAStoreLosesNoValues(t *testing.T) {
 	const maxTTL, scanTime = time.Minute, 100 * time.Millisecond
 	for name, c := range map[string]struct{ idle, claimantScan time.Duration }{
