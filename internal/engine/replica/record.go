@@ -30,12 +30,18 @@ type record struct {
 }
 
 // progress is valid only for the epoch with its Base, but see [restoration.storedWait].
+//
+// After is preferred because it holds for any choice of sources. With only Scan, short-lived clients that
+// reach different sources would keep restarting each other's copy.
 type progress struct {
 	Base      int64     `json:"base"`
-	Uncovered bool      `json:"uncovered,omitempty"` // some keys were copied from stores that did not cover the set
+	After     string    `json:"after,omitempty"`     // all keys up to this one have been copied
+	Uncovered bool      `json:"uncovered,omitempty"` // some were copied from stores that did not cover the set
 	WaitUntil time.Time `json:"wait_until,omitzero"` // when to stop waiting for unavailable stores
-	Scan      scan      `json:"scan,omitzero"`
+	Scan      scan      `json:"scan,omitzero"`       // replaces After if the keys take more than one page
 }
+
+func (p progress) started() bool { return p.After != "" || p.Scan.started() }
 
 // in returns the progress that was made in an epoch.
 func (p progress) in(e Epoch) progress {
@@ -45,7 +51,7 @@ func (p progress) in(e Epoch) progress {
 	return p
 }
 
-// decodeRecord ignores unknown fields and treats an unreadable record as missing. At worst, the copy restarts.
+// decodeRecord treats an unreadable record as missing, which restarts the copy.
 func decodeRecord(v register.Value) (r record) {
 	if json.Unmarshal([]byte(v.Text), &r) != nil {
 		return record{}

@@ -61,6 +61,7 @@ type round struct {
 	digest string   // identifies the bounds of the pages
 	next   scan     // the position once all keys have been copied
 	last   bool     // no source has a further page
+	whole  bool     // the pages contain all keys of the sources
 }
 
 // listRound lists the pages at a position. A source that lost data or restarted while it was being
@@ -99,6 +100,7 @@ func (s *Set) listRound(ctx context.Context, v survey, sources []int, at scan) r
 	}
 	slices.Sort(bounds) // clients may order the stores differently
 	r.digest = digest(bounds)
+	r.whole = r.last && len(at.Cursors) == 0
 	r.keys = slices.DeleteFunc(slices.Concat(pages...), func(key string) bool { return key == RecordKey })
 	slices.Sort(r.keys)
 	r.keys = slices.Compact(r.keys)
