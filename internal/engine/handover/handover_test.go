@@ -36,7 +36,7 @@ func TestAlteredLeaseIsRejected(t *testing.T) {
 	}
 }
 
-func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
+func TestLastWriteIsCheckedButOptional(t *testing.T) {
 	data, err := Encode(Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 7, TTL: time.Second, Set: 5, LastWrite: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
 	}
 	known, _, _ := strings.Cut(string(data), `,"LastWrite"`)
 	if _, _, err := Decode([]byte(known + "}")); err != nil {
-		t.Errorf("the fields that earlier releases know: %v", err)
+		t.Errorf("Decode without LastWrite: %v", err)
 	}
 }
 
