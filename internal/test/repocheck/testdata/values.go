@@ -1,5 +1,5 @@
-// This program reads and writes a lock value and Once ticks. It is compiled against both a
-// release and the current source.
+// This program reads and writes a lock value and Once ticks. It is compiled against both the
+// latest release and the current source.
 //
 // Usage: values DSN init | get | swap VALUE | once TICK | ticks
 package main
@@ -15,9 +15,12 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/stores/consulstore"
+	"github.com/quorumlock/quorum/stores/dynamostore"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 	"github.com/quorumlock/quorum/stores/filestore"
 	"github.com/quorumlock/quorum/stores/kubestore"
+	"github.com/quorumlock/quorum/stores/mongostore"
+	"github.com/quorumlock/quorum/stores/mysqlstore"
 	"github.com/quorumlock/quorum/stores/pgstore"
 	"github.com/quorumlock/quorum/stores/redisstore"
 	"github.com/quorumlock/quorum/stores/sqlitestore"
@@ -26,7 +29,8 @@ import (
 const key = "report"
 
 var openers = []quorum.Opener{
-	consulstore.Opener(), etcdstore.Opener(), filestore.Opener(), kubestore.Opener(), pgstore.Opener(), redisstore.Opener(), sqlitestore.Opener(),
+	consulstore.Opener(), dynamostore.Opener(), etcdstore.Opener(), filestore.Opener(), kubestore.Opener(),
+	mongostore.Opener(), mysqlstore.Opener(), pgstore.Opener(), redisstore.Opener(), sqlitestore.Opener(),
 }
 
 func main() {
