@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// cacheDir holds built servers and earlier releases. It is outside the checkout so that clones
+// cacheDir holds built servers and the last release. It is outside the checkout so that clones
 // share it. scripts/servers uses the same directory.
 var cacheDir = filepath.Join(cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(os.Getenv("HOME"), ".cache")), "quorum-test")
 
