@@ -55,6 +55,7 @@
 // owner IDs, which suffice to release a lock.
 //
 // A key admits 1,000 holders and waiters together, which keeps its item within [MaxItemSize].
+// For MaxTTL, every ten holders that a Force has displaced count as one more.
 // Further acquisitions fail with [ErrFull]. Renewals, releases, conversions and the acquisitions of
 // queued waiters are never rejected for lack of space. The writes of different clients conflict, so a
 // key supports far fewer clients; see docs/reference/performance.md.

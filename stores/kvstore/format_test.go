@@ -3,12 +3,14 @@ package kvstore
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"math"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
@@ -80,24 +82,37 @@ func TestFormatCoversTheModel(t *testing.T) {
 }
 
 func TestLongestLockFitsAnItem(t *testing.T) {
-	const far = math.MinInt64
+	const far, limit = math.MinInt64, maxOwners + reserveOwners
 	label := strings.Repeat("x", request.MaxLabel)
-	l := lock{key: strings.Repeat("k", request.MaxKey), ends: math.MaxUint32, lifted: far, state: model.KeyState{Keep: far}}
-	for i := range 5000 {
-		id := core.ID{byte(i >> 8), byte(i)}
-		if i < maxOwners+reserveOwners {
-			l.state.Votes = append(l.state.Votes, model.Vote{Owner: core.Owner{ID: id, Attempt: math.MaxUint32}, Token: far, Since: far, Until: far, Label: label})
+	for _, votes := range []int{0, limit / 2, limit} {
+		l := lock{key: strings.Repeat("k", request.MaxKey), ends: math.MaxUint32, lifted: far, state: model.KeyState{Keep: far}}
+		id := func(i int) core.ID { return core.ID{byte(i >> 8), byte(i)} }
+		for i := range votes {
+			l.state.Votes = append(l.state.Votes, model.Vote{Owner: core.Owner{ID: id(i), Attempt: math.MaxUint32}, Token: far, Since: far, Until: far, Label: label})
 		}
-		l.state.Tombs = append(l.state.Tombs, model.Tombstone{ID: id, Attempt: math.MaxUint32, Until: far + model.Time(i)})
-		l.state.Forced = append(l.state.Forced, model.Forced{ID: id, Label: label, Until: far})
-	}
-	const remainingFields = 2 * 10 // at and the counter, which are zero so that all differences are long
-	data, got := l.fit(), lock{}
-	if err := decode("key", Item{data, "v"}, &got); err != nil || len(data)+remainingFields > MaxItemSize {
-		t.Fatalf("the item has %d bytes (%v)", len(data), err)
-	}
-	if s := got.state; len(s.Votes) != maxOwners+reserveOwners || len(s.Tombs) != maxTombstones || s.Tombs[0].Until != far+5000-maxTombstones {
-		t.Errorf("%d votes and %d tombstones remain, want all votes and the latest tombstones in order", len(s.Votes), len(s.Tombs))
+		for i := range 5000 {
+			l.state.Tombs = append(l.state.Tombs, model.Tombstone{ID: id(i), Attempt: math.MaxUint32, Until: far + model.Time(i)})
+		}
+		forced := (limit-votes+1)*forcedPerOwner - 1
+		for i := range forced + 1 {
+			l.state.Forced = append(l.state.Forced, model.Forced{ID: id(i), Label: label, Until: far})
+		}
+		if err := admit(quorum.KindForce, &model.KeyState{}, &l.state); !errors.Is(err, ErrFull) {
+			t.Errorf("admit = %v for %d votes and %d displaced owners, want ErrFull", err, votes, forced+1)
+		}
+		l.state.Forced = l.state.Forced[:forced]
+		const remainingFields = 2 * 10 // at and the counter, which are zero so that all differences are long
+		data, got := l.fit(), lock{}
+		if err := decode("key", Item{data, "v"}, &got); err != nil || len(data)+remainingFields > MaxItemSize {
+			t.Fatalf("the item has %d bytes (%v)", len(data), err)
+		}
+		s := got.state
+		if len(s.Votes) != votes || len(s.Tombs) != maxTombstones || s.Tombs[0].Until != far+5000-maxTombstones {
+			t.Errorf("%d votes and %d tombstones remain, want all votes and the latest tombstones in order", len(s.Votes), len(s.Tombs))
+		}
+		if len(s.Forced) != forced {
+			t.Errorf("%d of %d displaced owners remain", len(s.Forced), forced)
+		}
 	}
 }
 
