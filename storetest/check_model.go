@@ -150,6 +150,9 @@ func (w *differential) one() {
 	}
 	actual := w.ask(w.store, verb, r)
 	w.compare(r, actual, expected)
+	if byHolder := verb == "Extend" || r.Kind == quorum.KindRepair || r.Kind == quorum.KindConvert; byHolder {
+		w.compareEvidence(r, actual.err, expected.err)
+	}
 	if expected.err == nil && verb != "Release" {
 		w.latest[k], w.tries[k] = who, try
 	}
@@ -222,6 +225,24 @@ func (w *differential) compare(r quorum.Request, actual, expected response) {
 	if w.shares && (actual.grant.Mode != expected.grant.Mode || actual.grant.Readers != expected.grant.Readers) {
 		w.differ("the store granted %s with %d readers, but the model granted %s with %d",
 			actual.grant.Mode, actual.grant.Readers, expected.grant.Mode, expected.grant.Readers)
+	}
+}
+
+// compareEvidence compares the fields of a rejection from which a holder learns of a later holder.
+func (w *differential) compareEvidence(r quorum.Request, actual, expected error) {
+	var got, want *quorum.RefusedError
+	if !errors.As(expected, &want) {
+		return
+	}
+	if !errors.As(actual, &got) {
+		w.differ("the store returned %v, want a RefusedError", actual)
+	}
+	if counter := got.Counter - w.offset[r.Key]; counter != want.Counter {
+		w.differ("the store reported Counter %d, but the model reported %d (adjusted for the initial counter)", counter, want.Counter)
+	}
+	keptLonger := w.ends && got.Forced // a store may remember a Force for any time beyond MaxTTL
+	if got.Forced != want.Forced && !keptLonger {
+		w.differ("the store reported Forced = %v, but the model reported %v", got.Forced, want.Forced)
 	}
 }
 

@@ -234,6 +234,21 @@ var forceChecks = []check{
 			c.failf("Extend by the removed owner = %q (Forced %v, Label %q), want Forced and the new holder's label", r.Error(), r.Forced, r.Label)
 		}
 	}},
+	{"force/removed owner learns of it after the release", "a replaced holder would add its vote again and keep its lease", func(c *checker) {
+		c.needLeaf()
+		a, b := owner(), owner()
+		held := c.acquire(a).Token
+		counter := c.acquire(b, kind(quorum.KindForce)).Token
+		c.release(b)
+		check := func(verb string, r *quorum.RefusedError) {
+			if !r.Forced || r.Counter != counter {
+				c.failf("%s by the removed owner reports Forced %v and Counter %d, want true and %d", verb, r.Forced, r.Counter, counter)
+			}
+		}
+		g, err := c.tryExtend(a, floor(held))
+		check("Extend", c.refused("Extend", g, err))
+		check("a repair", c.denied(a, repairing(held)))
+	}},
 	{"force/removes all readers", "a reader would run concurrently with the new writer", func(c *checker) {
 		c.needShares()
 		a, b := owner(), owner()

@@ -74,13 +74,13 @@ func (s *MapStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant,
 	mine, free := n.owner.ID == r.Owner.ID, n.owner == quorum.Owner{}
 	switch {
 	case r.Owner.Attempt <= n.tombs[r.Owner.ID], mine && r.Owner.Attempt < n.owner.Attempt:
-		return quorum.Grant{}, &quorum.RefusedError{Outcome: quorum.OutcomeContended, Reason: "a later attempt was here"}
+		return quorum.Grant{}, n.reject(r, quorum.OutcomeContended)
 	case !free && !mine && r.Kind != quorum.KindForce:
-		return quorum.Grant{}, &quorum.RefusedError{
-			Outcome: quorum.OutcomeContended, Label: n.label, Left: n.until.Sub(now), Counter: n.counter, Clean: true,
-		}
+		refused := n.reject(r, quorum.OutcomeContended)
+		refused.Label, refused.Left, refused.Clean = n.label, n.until.Sub(now), true
+		return quorum.Grant{}, refused
 	case r.Kind == quorum.KindRepair && r.Floor < n.counter:
-		return quorum.Grant{}, &quorum.RefusedError{Outcome: quorum.OutcomeContended, Counter: n.counter}
+		return quorum.Grant{}, n.reject(r, quorum.OutcomeContended)
 	case r.Kind == quorum.KindRepair:
 		n.counter = r.Floor
 	case !mine || n.owner.Attempt < r.Owner.Attempt: // a new vote
@@ -94,6 +94,12 @@ func (s *MapStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant,
 	}
 	n.owner, n.label = r.Owner, r.Label
 	return n.keep(now, r), nil
+}
+
+// reject returns a rejection with the fields from which a holder learns that it has been replaced.
+func (n *name) reject(r quorum.Request, outcome quorum.Outcome) *quorum.RefusedError {
+	by, forced := n.forced[r.Owner.ID]
+	return &quorum.RefusedError{Outcome: outcome, Counter: n.counter, Forced: forced, Label: by}
 }
 
 // keep extends the vote to at least r.TTL.
@@ -112,8 +118,7 @@ func (s *MapStore) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, 
 		return quorum.Grant{}, err
 	}
 	if n.owner != r.Owner {
-		by, forced := n.forced[r.Owner.ID]
-		return quorum.Grant{}, &quorum.RefusedError{Outcome: quorum.OutcomeNotHeld, Forced: forced, Label: by}
+		return quorum.Grant{}, n.reject(r, quorum.OutcomeNotHeld)
 	}
 	n.counter = max(n.counter, r.Floor)
 	return n.keep(now, r), nil

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,6 +23,7 @@ type buggyModel struct {
 	extend  func(at *reference, r *quorum.Request) error
 	raise   func(at *reference, o *quorum.Raise)
 	raised  func(at *reference)
+	refused func(r quorum.Request, e *quorum.RefusedError) // runs after Acquire and Extend
 	inspect func(s *quorum.State)
 	serve   func(at *reference, from, to *[]quorum.Fingerprint)
 	restart func(at *reference) // replaces the correct restart
@@ -31,7 +33,15 @@ func (w *buggyModel) Acquire(ctx context.Context, r quorum.Request) (quorum.Gran
 	if w.acquire != nil {
 		w.acquire(w.at, &r)
 	}
-	return w.Store.Acquire(ctx, r)
+	g, err := w.Store.Acquire(ctx, r)
+	return g, w.alter(r, err)
+}
+
+func (w *buggyModel) alter(r quorum.Request, err error) error {
+	if e := (*quorum.RefusedError)(nil); w.refused != nil && errors.As(err, &e) {
+		w.refused(r, e)
+	}
+	return err
 }
 
 func (w *buggyModel) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
@@ -40,7 +50,8 @@ func (w *buggyModel) Extend(ctx context.Context, r quorum.Request) (quorum.Grant
 			return quorum.Grant{}, err
 		}
 	}
-	return w.Store.Extend(ctx, r)
+	g, err := w.Store.Extend(ctx, r)
+	return g, w.alter(r, err)
 }
 
 func (w *buggyModel) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
@@ -272,6 +283,19 @@ var modelBugs = []struct {
 				n.Queue = nil
 			}
 		}
+	}},
+	{"a rejected renewal omits the counter", "model/random exclusive requests", func(w *buggyModel) {
+		w.refused = func(_ quorum.Request, e *quorum.RefusedError) {
+			if e.Outcome == quorum.OutcomeNotHeld {
+				e.Counter = 0
+			}
+		}
+	}},
+	{"a rejected repair omits the Force", "force/removed owner learns of it after the release", func(w *buggyModel) {
+		w.refused = func(r quorum.Request, e *quorum.RefusedError) { e.Forced = e.Forced && r.Kind != quorum.KindRepair }
+	}},
+	{"every rejection reports a Force", "model/random exclusive requests", func(w *buggyModel) {
+		w.refused = func(_ quorum.Request, e *quorum.RefusedError) { e.Forced = true }
 	}},
 	{"one request in twenty is forced", "model/random exclusive requests", func(w *buggyModel) {
 		n := 0
