@@ -181,8 +181,8 @@ func (c *call) grantNew(own *Vote, mode core.Mode) core.Response {
 	return c.storeVote(Vote{Mode: mode, Token: token}, mode == core.Exclusive)
 }
 
-// repair adds a lease that a quorum of other stores has confirmed. It must not increase the
-// counter: a holder that has been replaced could otherwise renew its lease.
+// repair adds a lease that a quorum of other stores has confirmed. It issues no token, and rejects
+// one below the counter, so that the holder learns that it may have been replaced.
 func (c *call) repair(own *Vote) core.Response {
 	token := c.req.Floor
 	mode := c.req.Mode

@@ -154,8 +154,7 @@ func (s *Store) Advice() []string {
 		all = append(all, s.split.advice)
 	}
 	if s.limits.Doubles {
-		all = append(all, "the client retries requests, so every release leaves a tombstone, and a contended lease can "+
-			"lack its spare vote and be lost when one store fails; set MaxRetries to -1")
+		all = append(all, "the client retries requests, so every release leaves a tombstone; set MaxRetries to -1")
 	}
 	if !s.honorsContext {
 		all = append(all, "the client ignores context deadlines, so an unresponsive server blocks a request until "+

@@ -107,8 +107,8 @@ func tallyOf(s Store) keyState {
 // they are. locksOnly reports that only values are unavailable.
 //
 // The result is also at most the number of failures that each holder of the key survives. A store
-// without the holder's vote does not help it: a repair fails if other clients have raised that
-// store's counter, until a quorum of the holder's votes has been raised above it.
+// without the holder's vote does not help it: the holder may be paused, or another client's vote may
+// occupy that store.
 func (e Evaluator) Spare(states []Store) (n int, locksOnly bool) {
 	n = spare(e.Set, states, Store.recovered)
 	checked := map[string]bool{}
