@@ -173,7 +173,7 @@ func (sr *runner) command(words []string) error {
 		if err != nil {
 			return err
 		}
-		l.Resume(sr.now, uint32(attempt), token)
+		l.Resume(sr.now, uint32(attempt), token, nil)
 	case "unhealthy":
 		l.SetLatency(core.Latency{Unhealthy: core.Mask(0).With(int(rest[0][0] - 'a'))})
 	case "detach":

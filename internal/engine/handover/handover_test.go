@@ -2,6 +2,7 @@ package handover
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +51,26 @@ func TestLastWriteIsCheckedButOptionalForEarlierReleases(t *testing.T) {
 	known, _, _ := strings.Cut(string(data), `,"LastWrite"`)
 	if _, _, err := Decode([]byte(known + "}")); err != nil {
 		t.Errorf("the fields that earlier releases know: %v", err)
+	}
+}
+
+func TestVotesAreCheckedSeparately(t *testing.T) {
+	votes := []Vote{{Store: "c", Token: 9, Unproven: true}}
+	data, err := Encode(Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 7, TTL: time.Second, Set: 5, LastWrite: 3, Votes: votes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if h, _, err := Decode(data); err != nil || !slices.Equal(h.Votes, votes) {
+		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
+	}
+	for from, to := range map[string]string{`"Token":9`: `"Token":99`, `"c"`: `"b"`, `true`: `false`, `"VotesSum"`: `"Other"`} {
+		if _, _, err := Decode(bytes.Replace(data, []byte(from), []byte(to), 1)); err == nil {
+			t.Errorf("Decode accepted %s instead of %s", to, from)
+		}
+	}
+	withoutVotes, _, _ := strings.Cut(string(data), `,"Votes"`)
+	if _, _, err := Decode([]byte(withoutVotes + "}")); err != nil {
+		t.Errorf("a reader that ignores the votes: %v", err)
 	}
 }
 

@@ -112,7 +112,6 @@ func TestRunningClientsFollowAChange(t *testing.T) {
 					if err := writer.SetValue(t.Context(), "before"); err != nil {
 						t.Fatal(err)
 					}
-					time.Sleep(35 * time.Second) // nested sets cannot raise the votes of a young lease
 					r.follow(holder)
 					stop := contend(t, r.client(), "written", "read")
 					waiter := waitInBackground(t, r.client(), "written")

@@ -109,8 +109,7 @@ func TestReaderThatMovedWithAHigherTokenSurvivesAnUndeliveredPromotion(t *testin
 	}
 }
 
-// A lease cannot raise its votes while one of its requests may still arrive, so contenders must not
-// raise the counters of the added stores.
+// Contenders must not keep a lease from the added stores.
 func TestYoungLeaseMovesAlthoughAContenderWasFirst(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}
