@@ -281,3 +281,21 @@ func TestLeftoverVoteOfAReaderDoesNotPreventAPromotion(t *testing.T) {
 		})
 	}
 }
+
+// The turn of the crashed waiter lasts at least twice as long as the caller's request timeout.
+func TestSingleAttemptWithAShortTimeoutOutwaitsACrashedWaiter(t *testing.T) {
+	for name, option := range map[string]quorum.Option{
+		"TTL of 100 ms":      quorum.TTL(100 * time.Millisecond),
+		"TTL of 200 ms":      quorum.TTL(200 * time.Millisecond),
+		"CallLimit of 40 ms": quorum.CallLimit(40 * time.Millisecond),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				b.leaveQueueEntries("k", 1)
+				if handled, err := deliverOrDrop(t.Context(), b.locker(), "k", option); !handled {
+					t.Errorf("the message was not handled although the lock is free: %v", err)
+				}
+			})
+		})
+	}
+}
