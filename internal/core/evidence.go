@@ -22,8 +22,9 @@ func (e *evidence) note(cfg *Config, store int, a Response) {
 	e.holder = e.holder || (a.Outcome == Contended && !rejectedByQueue(a, TurnWait(cfg.CallLimit)))
 }
 
-// TurnWait returns how long a single attempt waits for the turns of other clients to end.
-func TurnWait(callLimit time.Duration) time.Duration { return 2 * callLimit }
+// TurnWait returns how long a single attempt waits for the turns of other clients to end. The duration of a turn
+// does not depend on the caller's timeout, so the wait outlasts the usual turn even if that timeout is short.
+func TurnWait(callLimit time.Duration) time.Duration { return max(2*callLimit, 3*claimMin) }
 
 // rejectedByQueue reports whether only the store's queue has caused a rejection. A vote without a label
 // looks like a turn, so whatever outlasts longestTurn counts as a vote.
