@@ -25,6 +25,9 @@ func hasQuarantine(votes []Vote) bool {
 // and reports whether the caller waits for another attempt.
 func (a *acquisition) awaitLaggingStores() bool {
 	b, ctx, pause := a.backend, a.ctx, stagePause
+	if slices.ContainsFunc(b.set.leaves, func(s Store) bool { return !implements[Membership](s) }) {
+		return false // no membership change has led to this set, and the reading could never confirm the mismatch
+	}
 	if a.wait > 0 {
 		left := max(a.wait-a.settings.clock.Now().Sub(a.begin), 0)
 		limited, cancel := context.WithTimeout(ctx, left)
