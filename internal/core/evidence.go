@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
 
 // A rejection does not prove that the lock is held. Its cause may be the queue entry of a client that has
 // crashed or given up, or the vote of another attempt that fails too. This file tells the Locker what the
@@ -35,6 +39,24 @@ func rejectedByQueue(a Response, longestTurn time.Duration) bool {
 // MetOnlyQueues reports whether stores have responded to an acquisition, and none of them has reported another
 // owner's vote.
 func (l *Lease) MetOnlyQueues() bool { return l.evidence.responded != 0 && !l.evidence.holder }
+
+// lookForHolder handles a rejection of a waiter that has met only other waiters. It may have arrived between
+// two holders, and its next poll may be due only after its wait has ended. It therefore polls after half of the
+// remaining time. A counter that has advanced reveals a hold that fell between two polls.
+func (l *Lease) lookForHolder(now clock.Instant, p *queuePlace, a Response) {
+	if !l.MetOnlyQueues() {
+		return
+	}
+	if grantedToOther := p.counter > 0 && a.Token > p.counter && !l.evidence.voted; grantedToOther {
+		l.evidence.holder = true
+		return
+	}
+	p.counter = a.Token
+	end := min(l.waitUntil, l.cancelAt)
+	if half := end.Sub(now) / 2; end != Never && half >= max(l.roundTrip(), pauseMin) {
+		p.pollAt = min(p.pollAt, now.Add(half))
+	}
+}
 
 // HeardTooFew reports whether stores have responded to an acquisition, but too few to tell a held lock from
 // an outage.

@@ -33,6 +33,7 @@ type queueState struct {
 type queuePlace struct {
 	pollAt     clock.Instant // time of the next poll
 	rank       int           // number of waiters ahead, as of the last response
+	counter    int64         // the key's counter, as of the last rejection that showed no holder
 	emptyPolls uint8         // consecutive requests for which the store kept no entry
 	pace       queuePace
 }
@@ -423,6 +424,7 @@ func (l *Lease) onQueueResponse(now clock.Instant, i int, c call, a Response) {
 		}
 		// The holder may release early, and the waiters ahead may all have crashed.
 		l.pollIn(now, i, min(min(left, aheadCheck)+time.Duration(ahead)*l.claim()+w.roundTrip/2, longestPause))
+		l.lookForHolder(now, p, a)
 	case placeNotNeeded:
 		w.ready = w.ready.Without(i)
 	default:
