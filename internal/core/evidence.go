@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
 
 // A rejection does not prove that the lock is held. Its cause may be the queue entry of a client that has
 // crashed or given up, or the vote of another attempt that fails too. This file tells the Locker what the
@@ -22,8 +26,9 @@ func (e *evidence) note(cfg *Config, store int, a Response) {
 	e.holder = e.holder || (a.Outcome == Contended && !rejectedByQueue(a, TurnWait(cfg.CallLimit)))
 }
 
-// TurnWait returns how long a single attempt waits for the turns of other clients to end.
-func TurnWait(callLimit time.Duration) time.Duration { return 2 * callLimit }
+// TurnWait returns how long a single attempt waits for the turns of other clients to end. The duration of a turn
+// does not depend on the caller's timeout, so the wait outlasts the usual turn even if that timeout is short.
+func TurnWait(callLimit time.Duration) time.Duration { return max(2*callLimit, 3*claimMin) }
 
 // rejectedByQueue reports whether only the store's queue has caused a rejection. A vote without a label
 // looks like a turn, so whatever outlasts longestTurn counts as a vote.
@@ -34,6 +39,24 @@ func rejectedByQueue(a Response, longestTurn time.Duration) bool {
 // MetOnlyQueues reports whether stores have responded to an acquisition, and none of them has reported another
 // owner's vote.
 func (l *Lease) MetOnlyQueues() bool { return l.evidence.responded != 0 && !l.evidence.holder }
+
+// lookForHolder handles a rejection of a waiter that has met only other waiters. It may have arrived between
+// two holders, and its next poll may be due only after its wait has ended. It therefore polls after half of the
+// remaining time. A counter that has advanced reveals a hold that fell between two polls.
+func (l *Lease) lookForHolder(now clock.Instant, p *queuePlace, a Response) {
+	if !l.MetOnlyQueues() {
+		return
+	}
+	if grantedToOther := p.counter > 0 && a.Token > p.counter && !l.evidence.voted; grantedToOther {
+		l.evidence.holder = true
+		return
+	}
+	p.counter = a.Token
+	end := min(l.waitUntil, l.cancelAt)
+	if half := end.Sub(now) / 2; end != Never && half >= max(l.roundTrip(), pauseMin) {
+		p.pollAt = min(p.pollAt, now.Add(half))
+	}
+}
 
 // HeardTooFew reports whether stores have responded to an acquisition, but too few to tell a held lock from
 // an outage.
