@@ -47,13 +47,20 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 	}
 	begin := time.Now()
 	var votes []Vote
+	lookedNew := false
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		s := b.recovery.Survey(ctx)
 		if s.IsNew() {
 			return b.initialize(ctx, stores)
 		}
+		if votes == nil { // later surveys find stores whose quarantines this call has ended
+			lookedNew = s.LooksNew()
+		}
 		latest := b.surveyVotes(s)
 		if b.set.shape.IsQuorum(func(i int) bool { return latest[i].Err == nil }) {
+			if lookedNew {
+				_ = b.values.RestoreNew(ctx) // locks do not depend on it
+			}
 			return nil
 		}
 		if votes == nil || ctx.Err() == nil { // keep the previous responses if ctx interrupted these
@@ -92,8 +99,7 @@ func (b *backend) needsOperator(s *recovery.Survey) bool {
 	if !b.set.shape.IsQuorum(func(i int) bool { return !unusable(s.Records[i]) }) {
 		return true
 	}
-	looksNew := s.Quarantined && len(s.Used) == 0
-	return looksNew && slices.ContainsFunc(s.Records, unusable)
+	return s.LooksNew() && slices.ContainsFunc(s.Records, unusable)
 }
 
 // initLimit returns how long Init waits in total. If a quorum responds, the wait covers the
@@ -125,7 +131,8 @@ func (b *backend) surveyVotes(s *recovery.Survey) []Vote {
 // [Change] to migrate from that set.
 //
 // Use it only when no lock is held in these stores. If one of them has lost a lock that is still
-// held, ForceInit admits a second holder.
+// held, ForceInit admits a second holder. If the stores that respond are a quorum and have no lock
+// values, it takes the set to be new, and gives up any values in the other stores.
 func (l *Locker) ForceInit(ctx context.Context, stores ...string) error {
 	return l.onCurrentSet(ctx, func(b *backend) error { return b.forceInit(ctx, stores) })
 }
@@ -148,7 +155,7 @@ func (b *backend) forceInit(ctx context.Context, stores []string) error {
 func (b *backend) initialize(ctx context.Context, stores []string) error {
 	err := b.forStores(ctx, "init", stores, b.recovery.PrepareInit(ctx))
 	if err == nil {
-		_ = b.values.Restore(ctx) // locks do not depend on it, and the next client resumes it
+		_ = b.values.RestoreNew(ctx) // locks do not depend on it, and the next client resumes it
 		b.reportAdvice()
 	}
 	return err

@@ -26,7 +26,10 @@ type Record struct {
 }
 
 // IsNew reports whether it is safe to initialize all stores.
-func (s *Survey) IsNew() bool { return s.Quarantined && !s.Unreachable && len(s.Used) == 0 }
+func (s *Survey) IsNew() bool { return s.LooksNew() && !s.Unreachable }
+
+// LooksNew reports whether the stores that have responded look like those of a new set.
+func (s *Survey) LooksNew() bool { return s.Quarantined && len(s.Used) == 0 }
 
 // slowRequest returns a request with the timeout SlowLimit.
 func (c *Client) slowRequest() core.Request {

@@ -34,11 +34,7 @@ func (s *Set) checkEmpty(ctx context.Context, states survey) {
 	if len(unchecked) == 0 || !s.covers(s.Quorum, v.missesNothing) {
 		return
 	}
-	empty := true
-	for r := (round{}); empty && !r.last; {
-		r = s.listRound(ctx, v, v.filter(v.voting), r.next)
-		empty = !slices.ContainsFunc(r.keys, isUserKey)
-	}
+	empty := s.listsNone(ctx, v, isUserKey)
 	if empty && !s.covers(s.WriteQuorum(ctx), v.missesNothing) {
 		return
 	}
@@ -49,4 +45,32 @@ func (s *Set) checkEmpty(ctx context.Context, states survey) {
 		})
 		return err
 	})
+}
+
+// listsNone reports whether no voting store lists a key that matches. It marks the stores that fail in v.
+func (s *Set) listsNone(ctx context.Context, v survey, matches func(key string) bool) bool {
+	for r := (round{}); !r.last; {
+		if r = s.listRound(ctx, v, v.filter(v.voting), r.next); slices.ContainsFunc(r.keys, matches) {
+			return false
+		}
+	}
+	return true
+}
+
+// completeNew completes the stores of a set that an operator has declared new, without waiting for an
+// unavailable minority. It does nothing if a store has a value, which shows that the set was in use.
+func (s *Set) completeNew(ctx context.Context) error {
+	v := s.survey(ctx)
+	responding := v.filter(v.responded)
+	empty := s.listsNone(ctx, v, func(string) bool { return true })
+	allListed := len(v.filter(v.responded)) == len(responding)
+	if !empty || !allListed || !s.Quorum(v.pending) || len(v.filter(v.complete)) > 0 {
+		return ErrBlocked
+	}
+	r := &restoration{Set: s, states: v, targets: v.filter(v.pending), writers: s.WriteQuorum(ctx)}
+	if err := r.finish(ctx, false); err != nil {
+		return err
+	}
+	s.blocked.Store(false)
+	return nil
 }

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -32,4 +33,29 @@ func TestSetThatWasInitializedWithoutOneStoreHasValues(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Store 1 has missed the tick and has then restarted with its data, which shows that the set is not new.
+func TestInitGivesUpNoValueOfASetThatWasInUse(t *testing.T) {
+	inLossyBubble(t, 3, func(t *testing.T, b *bed) {
+		runs := 0
+		job := func(context.Context, *quorum.Lease) error { runs++; return nil }
+		first := b.locker()
+		b.disconnect(1)
+		if err := first.Once(t.Context(), "job", "1", job); err != nil {
+			t.Fatal(err)
+		}
+		_ = first.Close(t.Context())
+		b.heal(1)
+		b.memory[0].Restart(false)
+		b.memory[1].Restart(true)
+		b.disconnect(2)
+		l := b.locker()
+		if err := l.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Once(t.Context(), "job", "1", job, quorum.Wait(5*time.Minute)); !errors.Is(err, quorum.ErrNoQuorum) || runs != 1 {
+			t.Errorf("Once = %v after %d runs of a recorded tick, want ErrNoQuorum after one run", err, runs)
+		}
+	})
 }
