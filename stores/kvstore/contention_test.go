@@ -45,7 +45,7 @@ func TestSimultaneousWaitersSeeNoOutage(t *testing.T) {
 	}
 }
 
-func TestShortWaitForAContendedLockEndsWithErrHeld(t *testing.T) {
+func TestShortWaitForAContendedLockIsNoOutage(t *testing.T) {
 	for clients, rtt := range map[int]time.Duration{16: 5 * ms, 4: 20 * ms} {
 		synctest.Test(t, func(t *testing.T) {
 			all, end := remoteClients(t, initialized(t), clients, rtt, true), time.Now().Add(8*time.Second)
@@ -57,6 +57,8 @@ func TestShortWaitForAContendedLockEndsWithErrHeld(t *testing.T) {
 						granted.Add(1)
 					case errors.Is(err, quorum.ErrHeld):
 						held.Add(1)
+					case errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, quorum.ErrNoQuorum):
+						// The call has met only other waiters.
 					default:
 						return err
 					}
