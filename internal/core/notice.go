@@ -38,7 +38,7 @@ const (
 	NoticeStillWaiting            // the Acquire has been waiting for a while: Failure
 	NoticeRenewed                 // a round succeeded
 	NoticeRenewFailed             // a round failed
-	NoticeExtended                // an explicit extension ended: Serial, OK (false if too few stores responded)
+	NoticeExtended                // an explicit extension or backfill ended: Serial, OK (false if too few stores responded)
 	NoticeChanged                 // a change of mode ended: Serial, OK, Failure
 	NoticeExpiring
 	NoticeReleaseDelayed // the release is postponed until MinHold has elapsed

@@ -25,18 +25,6 @@ func TestReaderSurvivesDataLossAfterAnotherReaderHasRepairedTheStore(t *testing.
 	})
 }
 
-func TestNewLeaseIsResumedAfterOneStoreHasFailed(t *testing.T) {
-	withForgetfulStores(t, func(t *testing.T, b *bed) {
-		lease, voters, _ := b.acquireYoung()
-		data := mustMarshal(t, lease)
-		time.Sleep(time.Second)
-		b.down(voters[0])
-		if _, err := b.lockerFor(threeStores).Resume(t.Context(), data); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 // Both votes are deleted, and one of their stores then misses one renewal.
 func TestDeletedNewLeaseEnds(t *testing.T) {
 	withForgetfulStores(t, func(t *testing.T, b *bed) {

@@ -117,6 +117,57 @@ func TestTransferredLeaseKeepsItsSpareVote(t *testing.T) {
 	}
 }
 
+func TestNewLeaseIsResumedAfterOneStoreHasFailed(t *testing.T) {
+	for name, ahead := range map[string]bool{"equal counters": false, "the spare store is ahead": true} {
+		t.Run(name, func(t *testing.T) {
+			withForgetfulStores(t, func(t *testing.T, b *bed) {
+				lease, voters, spare := b.acquireYoung()
+				if ahead {
+					advanceCounters(t, b.lockerFor(threeStores))
+				}
+				b.inject(respondsAfter(10*time.Millisecond), spare)
+				b.checkResumesWithout(mustMarshal(t, lease), voters[0])
+			})
+		})
+	}
+}
+
+// The spare store grants the acquisition's request during Marshal, with a token that is too high to count.
+func TestNewLeaseWithALateVoteIsResumedAfterOneStoreHasFailed(t *testing.T) {
+	withForgetfulStores(t, func(t *testing.T, b *bed) {
+		earlier, _, spare := b.acquireYoung()
+		advanceCounters(t, b.lockerFor(threeStores))
+		if err := earlier.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		b.inject(storetest.Always(storetest.Latency(10*time.Millisecond)), spare)
+		lease := must(t, b.lockerFor(threeStores), "k", quorum.AskOrder(quorum.AllAtOnce))
+		b.checkResumesWithout(mustMarshal(t, lease), (spare+1)%3)
+	})
+}
+
+func TestNewLeaseIsTransferredWhileItsSpareStoreHangs(t *testing.T) {
+	withForgetfulStores(t, func(t *testing.T, b *bed) {
+		lease, _, spare := b.acquireYoung()
+		b.hang(spare)
+		b.checkResumesWithout(mustMarshal(t, lease), spare)
+	})
+}
+
+// checkResumesWithout fails the test unless the marshaled lease can be resumed and kept while a store is down.
+func (b *bed) checkResumesWithout(data []byte, store int) {
+	b.t.Helper()
+	time.Sleep(time.Second)
+	b.down(store)
+	lease, err := b.lockerFor(threeStores).Resume(b.t.Context(), data)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	if time.Sleep(time.Minute); lease.Err() != nil {
+		b.t.Error(lease.Err())
+	}
+}
+
 // The store has lost the vote during an outage. Its higher counter is no sign of a later holder.
 func TestLeaseIsResumedAfterAttemptsAtAStoreThatHasReturned(t *testing.T) {
 	withForgetfulStores(t, func(t *testing.T, b *bed) {
