@@ -290,6 +290,9 @@ func (d *Driver) recordResponse(now clock.Instant, s Sent, r Reply) {
 	if d.last == nil && r.Err == nil && r.Votes == nil {
 		return
 	}
+	if _, isLease := d.machine.(leaseMachine); isLease && s.Verb == core.ReadStep {
+		return // a check for a quarantine must not replace the error that explains a missing vote
+	}
 	if d.last == nil {
 		all := make([]Last, s.config.Stores)
 		d.last = &all

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -75,4 +76,46 @@ func TestNewReaderIsPromotedAlthoughAReleaseHasMissedAStore(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Another reader's repair raises the counter of the emptied store, which must not look like a takeover.
+func TestReaderSurvivesDataLossAfterAnotherReaderHasRepairedTheStore(t *testing.T) {
+	for name, age := range map[string]time.Duration{"no spare vote": 0, "unproven spare vote": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			withForgetfulStores(t, func(t *testing.T, b *bed) {
+				reader, voters, _ := b.view().acquireYoung(quorum.Shared())
+				advanceCounters(t, b.lockerFor(threeStores))
+				other := b.view()
+				other.inject(storetest.Always(storetest.Latency(time.Millisecond)), voters...) // so that it gets the spare store's token
+				second := must(t, other.lockerFor(threeStores), "k", quorum.Shared(), quorum.AskOrder(quorum.AllAtOnce))
+				time.Sleep(age + 10*time.Millisecond)
+				b.memory[voters[0]].Restart(false)
+				for _, lease := range []*quorum.Lease{second, reader} {
+					if err := lease.Extend(t.Context(), 15*time.Second); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(10 * time.Millisecond) // the repair follows the round
+				}
+				checkOutlastsItsTTL(t, reader, reader.Token())
+			})
+		})
+	}
+}
+
+// Only a quarantine excuses the counter of a store whose vote has vanished; a missing response does not.
+func TestReaderEndsAfterAWriterIfItCannotCheckForAQuarantine(t *testing.T) {
+	for name, fault := range map[string]storetest.Fault{"refuse": refuseConnection, "hang": storetest.Hang()} {
+		t.Run(name, func(t *testing.T) {
+			withForgetfulStores(t, func(t *testing.T, b *bed) {
+				holder := b.view()
+				reader, voters, _ := holder.acquireYoung(quorum.Shared())
+				holder.endVote(voters[0])
+				holdAndRelease(t, b.lockerFor(threeStores))
+				holder.inject(onVerb(storetest.VerbReadStep, fault), voters[0])
+				if err := reader.Extend(t.Context(), 15*time.Second); !errors.Is(err, quorum.ErrLost) {
+					t.Errorf("Extend = %v, want ErrLost", err)
+				}
+			})
+		})
+	}
 }
