@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// This file repeats a single attempt that was rejected although nobody may hold the lock. A repetition
+// This file repeats a single attempt that was rejected although the lock might be free. A repetition
 // is an ordinary attempt, so it neither joins the stores' queues nor overtakes their waiters.
 
 // errUnusedTurns replaces ErrHeld if a single attempt could not outwait the queue of a free lock.

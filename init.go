@@ -25,6 +25,7 @@ import (
 //
 // Otherwise Init waits until a quorum votes or ctx is canceled. That takes about MaxTTL for a
 // new set with an unreachable minority, and up to twice as long for a set that was in use.
+// If the stores that respond all look new, Init gives up any lock values in the others.
 // Init fails after slightly more than MaxTTL if fewer than a quorum of stores respond.
 //
 // Init does not wait for a store that is unusable as configured, such as a Redis server that may
