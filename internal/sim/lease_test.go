@@ -125,3 +125,12 @@ func TestHerdWithRandomDelays(t *testing.T) {
 		}
 	}
 }
+
+// In these runs, stores reject a holder's votes until its lease expires.
+func TestOverdueRenewalRequestsVotesAtABoundedRate(t *testing.T) {
+	for _, seed := range []uint64{606, 1135, 1209, 1233, 1460} {
+		if r := RunSeed(seed, Config{}); len(r.Violations) > 0 {
+			t.Errorf("%v\n%s", r.Violations, Replay(seed))
+		}
+	}
+}
