@@ -36,20 +36,12 @@ func (r *recording[T]) filter(match func(T) bool) (found []T) {
 type response struct {
 	sent, at time.Duration
 	process  *process
-	store    int
 	key      string
 	outcome  quorum.Outcome
 }
 
 // responses records the responses that clients have received.
 type responses struct{ recording[response] }
-
-// to returns the responses to the requests that p sent for key in s.
-func (r *responses) to(p *process, key string, s span) []response {
-	return r.filter(func(one response) bool {
-		return one.process == p && one.key == key && s.overlaps(span{one.sent, one.sent})
-	})
-}
 
 // contended reports whether a request of k in s met another vote.
 func (r *responses) contended(k *call, s span) bool {
