@@ -1,5 +1,5 @@
 # An image with the command alone, CA certificates and an ordinary user: docker build -t quorum .
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /quorum ./cmd/quorum

@@ -1,5 +1,5 @@
 module github.com/quorumlock/quorum
 
-go 1.25.0
+go 1.27.0
 
 require pgregory.net/rapid v1.3.0 // tests only

@@ -1,9 +1,9 @@
 module github.com/quorumlock/quorum/config
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/pelletier/go-toml/v2 v2.2.4
+	github.com/pelletier/go-toml/v2 v2.4.3
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
-	go.yaml.in/yaml/v3 v3.0.3
+	go.yaml.in/yaml/v4 v4.0.0
 )

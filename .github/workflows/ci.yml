@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 75
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init # reaps the processes that tests orphan
     steps:
       - uses: actions/checkout@v4

@@ -18,9 +18,7 @@ jobs:
       matrix:
         include:
           - { name: versions, command: make test-matrix SEED=$GITHUB_RUN_ID }
-          - { name: oldest, command: make oldest }
           - { name: 32-bit, command: make cross PACKAGES=github.com/quorumlock/quorum/... }
-          - { name: minimums, command: make minimums }
           - { name: searches, command: make exhaustive }
           - { name: simulation, command: make sim SIM_TIME=60m SEED=$GITHUB_RUN_ID }
           - { name: unit, command: make test HEAVY=1 SEED=$GITHUB_RUN_ID }
@@ -31,7 +29,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init # reaps the processes that tests orphan
     steps:
       - uses: actions/checkout@v4

@@ -11,9 +11,9 @@ import (
 
 // Versions of the servers that scripts/servers builds from source.
 const (
-	EtcdVersion       = "3.7.3"
+	EtcdVersion       = "3.7.5"
 	ConsulVersion     = "1.13.9" // the last version whose modules are all open source
-	KubernetesVersion = "1.37.2"
+	KubernetesVersion = "1.37.3"
 )
 
 // Require marks the test as an [Integration] test and returns the path of an external program,

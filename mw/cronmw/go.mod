@@ -1,6 +1,6 @@
 module github.com/quorumlock/quorum/mw/cronmw
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7

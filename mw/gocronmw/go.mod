@@ -1,9 +1,9 @@
 module github.com/quorumlock/quorum/mw/gocronmw
 
-go 1.25.0
+go 1.27.0
 
 require (
-	github.com/go-co-op/gocron/v2 v2.22.0
+	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7

@@ -1,9 +1,9 @@
 module github.com/quorumlock/quorum/mw/watermillmw
 
-go 1.25.0
+go 1.27.0
 
 require (
-	github.com/ThreeDotsLabs/watermill v1.5.1
+	github.com/ThreeDotsLabs/watermill v1.5.3
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
 )
 

@@ -1,9 +1,10 @@
 module github.com/quorumlock/quorum/stores/mysqlstore
 
-go 1.26.0
+go 1.27.0
 
-require github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
-
-require github.com/go-sql-driver/mysql v1.11.0
+require (
+	github.com/go-sql-driver/mysql v1.11.0
+	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
+)
 
 require filippo.io/edwards25519 v1.2.0 // indirect

@@ -1,16 +1,16 @@
 module github.com/quorumlock/quorum/stores/pgstore
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/jackc/pgx/v5 v5.13.0
+	github.com/jackc/pgx/v5 v5.14.1
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
-	golang.org/x/sync v0.22.0
+	golang.org/x/sync v0.25.0
 )
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/puddle/v2 v2.2.3 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	golang.org/x/text v0.41.0 // indirect
 )

@@ -1,6 +1,6 @@
 module github.com/quorumlock/quorum/stores/redisstore
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7

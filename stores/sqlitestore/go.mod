@@ -1,10 +1,10 @@
 module github.com/quorumlock/quorum/stores/sqlitestore
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
-	modernc.org/sqlite v1.62.0
+	modernc.org/sqlite v1.64.0
 )
 
 require (

@@ -17,7 +17,7 @@ runs:
         init-shell: none
     - uses: actions/setup-node@v4 # for dynalite, the DynamoDB emulator
       with:
-        node-version: 20
+        node-version: 26
     - uses: actions/cache@v4
       with:
         # The last directory holds the Go caches of .ci/test-archive.

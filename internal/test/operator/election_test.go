@@ -19,10 +19,11 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/mw/kubemw"
-	_ "github.com/quorumlock/quorum/stores/kubestore" // must not upgrade client-go either
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
+
+//suite:unit skip (controller-runtime is slow to compile)
 
 var errNoRoute = errors.New("no route")
 

@@ -75,7 +75,7 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 		t.Fatal("no Go block found")
 	}
 	files["main.go"] = "package main\n\nimport \"os\"\n" + imports + "\nfunc main() {\n\tswitch os.Args[1] {\n" + cases + "\t}\n}\n"
-	files["go.mod"] = "module example.com/pages\n\ngo 1.26.0\n"
+	files["go.mod"] = "module example.com/pages\n\ngo 1.27.0\n"
 	module := t.TempDir()
 	writeFiles(t, module, files)
 	t.Setenv("GOWORK", workspaceWith(t, module)) // reuses the repository's compiled packages

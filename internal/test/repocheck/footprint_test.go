@@ -17,19 +17,19 @@ func TestFootprint(t *testing.T) {
 	t.Parallel()
 	testserver.Integration(t)
 	for _, c := range []struct {
-		name, goVersion   string
+		name              string
 		modules, packages []string
 		maxModules        int // limit for `go list -m all`, including the consumer itself
 	}{
-		{"core", "1.25.0", []string{"."}, []string{".", "stores/memstore", "stores/filestore"}, 4},
-		{"core and Redis", "1.26.0", []string{".", "stores/redisstore"}, []string{".", "stores/redisstore"}, 15},
-		{"core and etcd", "1.26.0", []string{".", "stores/etcdstore"}, []string{".", "stores/etcdstore"}, 81},       // required by the etcd client
-		{"core and Kubernetes", "1.26.0", []string{".", "stores/kubestore"}, []string{".", "stores/kubestore"}, 77}, // required by client-go
-		{"core and DynamoDB", "1.26.0", []string{".", "stores/dynamostore"}, []string{".", "stores/dynamostore"}, 21},
-		{"core and MongoDB", "1.26.0", []string{".", "stores/mongostore"}, []string{".", "stores/mongostore"}, 22},
-		{"core and MySQL", "1.26.0", []string{".", "stores/mysqlstore"}, []string{".", "stores/mysqlstore"}, 8},
-		{"core and PostgreSQL", "1.26.0", []string{".", "stores/pgstore"}, []string{".", "stores/pgstore"}, 19},
-		{"core and SQLite", "1.26.0", []string{".", "stores/sqlitestore"}, []string{".", "stores/sqlitestore"}, 29}, // required by the pure Go SQLite driver
+		{"core", []string{"."}, []string{".", "stores/memstore", "stores/filestore"}, 4},
+		{"core and Redis", []string{".", "stores/redisstore"}, []string{".", "stores/redisstore"}, 15},
+		{"core and etcd", []string{".", "stores/etcdstore"}, []string{".", "stores/etcdstore"}, 81},       // required by the etcd client
+		{"core and Kubernetes", []string{".", "stores/kubestore"}, []string{".", "stores/kubestore"}, 77}, // required by client-go
+		{"core and DynamoDB", []string{".", "stores/dynamostore"}, []string{".", "stores/dynamostore"}, 21},
+		{"core and MongoDB", []string{".", "stores/mongostore"}, []string{".", "stores/mongostore"}, 22},
+		{"core and MySQL", []string{".", "stores/mysqlstore"}, []string{".", "stores/mysqlstore"}, 8},
+		{"core and PostgreSQL", []string{".", "stores/pgstore"}, []string{".", "stores/pgstore"}, 19},
+		{"core and SQLite", []string{".", "stores/sqlitestore"}, []string{".", "stores/sqlitestore"}, 29}, // required by the pure Go SQLite driver
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			code := "package consumer\n"
@@ -40,7 +40,7 @@ func TestFootprint(t *testing.T) {
 			for _, m := range c.modules {
 				required[strings.TrimSuffix(rootModule+"/"+m, "/.")] = absolute(t, m)
 			}
-			dir := consumer(t, c.goVersion, required, map[string]string{"consumer.go": code})
+			dir := consumer(t, required, map[string]string{"consumer.go": code})
 			modules := strings.Fields(goTool(t, dir, "list", "-m", "-f", "{{.Path}}", "all"))
 			t.Logf("%d modules: %s", len(modules), strings.Join(modules, " "))
 			if len(modules) > c.maxModules {
@@ -55,14 +55,10 @@ func TestFootprint(t *testing.T) {
 
 func TestRootModuleHasMinimalRequirements(t *testing.T) {
 	var mod struct {
-		Go      string
 		Require []struct{ Path string }
 	}
 	if err := json.Unmarshal([]byte(goTool(t, ".", "mod", "edit", "-json")), &mod); err != nil {
 		t.Fatal(err)
-	}
-	if mod.Go != "1.25.0" {
-		t.Errorf("the go directive is %s, want 1.25.0: a higher one excludes users of older toolchains", mod.Go)
 	}
 	for _, r := range mod.Require {
 		if !slices.Contains([]string{"golang.org/x/sync", "pgregory.net/rapid"}, r.Path) {

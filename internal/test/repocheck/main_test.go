@@ -87,9 +87,9 @@ func goTool(t *testing.T, dir string, args ...string) string {
 
 // consumer creates a user's module with the given files, runs `go mod tidy`, and returns its
 // directory. modules maps the paths of its requirements to their source directories.
-func consumer(t *testing.T, goVersion string, modules map[string]string, files map[string]string) string {
+func consumer(t *testing.T, modules map[string]string, files map[string]string) string {
 	t.Helper()
-	mod := fmt.Sprintf("module example.com/consumer\n\ngo %s\n", goVersion)
+	mod := "module example.com/consumer\n\ngo 1.27.0\n"
 	for path, dir := range modules {
 		mod += fmt.Sprintf("\nrequire %s v0.0.0\n\nreplace %s => %s\n", path, path, dir)
 	}

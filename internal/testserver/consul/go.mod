@@ -2,7 +2,7 @@
 // in go.work, so that it raises nothing under the modules that are.
 module github.com/quorumlock/quorum/internal/testserver/consul
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/hashicorp/consul
 

@@ -1,14 +1,14 @@
 module github.com/quorumlock/quorum/mw/watermillmw/rabbittest
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/ThreeDotsLabs/watermill v1.5.1
+	github.com/ThreeDotsLabs/watermill v1.5.3
 	github.com/ThreeDotsLabs/watermill-amqp/v3 v3.0.2
 	github.com/quorumlock/quorum v0.0.0
 	github.com/quorumlock/quorum/mw/watermillmw v0.0.0
 	github.com/quorumlock/quorum/stores/redisstore v0.0.0
-	github.com/rabbitmq/amqp091-go v1.10.0
+	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/redis/go-redis/v9 v9.24.1
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"unicode"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // The YAML library rejects some text that scenario files may contain: a 1.2 directive, invalid UTF-8,

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // Decoding expands aliases, so a small file could take gigabytes. These limits are checked first.
