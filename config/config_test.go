@@ -116,7 +116,6 @@ func TestSettingsAreCheckedAtStart(t *testing.T) {
 		"bad DSN":              {"reports: 'memory://u:" + secret + "@a:port'", `resource "reports": stores: quorum: open store 1 of 1: invalid option: DSN "memory://xxxxx": invalid port`},
 		"number as stores":     {"reports: 3", `resource "reports": stores: expected a string or a list, got a number`},
 		"table as label":       {"reports: {stores: memory://a, label: {a: b}}", `resource "reports": label: expected a string, got a table`},
-		"? without quotes":     {"reports: [memory://a, memory://b?name=x]", "syntax error; in a YAML [...] list, DSNs that contain ? must be quoted"},
 		"Markdown code fence":  {"```yaml\nreports: memory://a\n```\n", "remove the Markdown code fences"},
 		"malformed":            {"reports: [memory://u:" + secret + "@a", "syntax error"},
 		"cluster with memory":  {"reports: {stores: memory://a, cluster: true}", `resource "reports"`},

@@ -162,9 +162,6 @@ var (
 	tabIndent = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`(?m)^ *\t`)
 	})
-	unquotedQuery = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`[\[,] *[a-z+]+:[^'"\s\]]*\?`)
-	})
 )
 
 // redactParseError rewrites a parser error to omit excerpts of the file, which may contain a password.
@@ -192,8 +189,6 @@ func redactParseError(text []byte, err error) error {
 		where += "; remove the Markdown code fences (```)"
 	case yaml && tabIndent().Match(text):
 		where += "; YAML must be indented with spaces, not tabs"
-	case yaml && unquotedQuery().Match(text):
-		where += "; in a YAML [...] list, DSNs that contain ? must be quoted"
 	}
 	return fileError("syntax error" + where)
 }

@@ -86,15 +86,16 @@ func FuzzRead(f *testing.F) {
 
 // A long line of unclosed braces must not take quadratic time.
 func TestMalformedLineHasBoundedCost(t *testing.T) {
-	const braces = 5000
-	text := "lock token " + strings.Repeat(`{"a":`, braces) + "\n"
-	objects := testing.AllocsPerRun(1, func() {
-		if err := new(locklog.Logs).Read("a.log", strings.NewReader(text)); err != nil {
-			t.Error(err)
-		}
-	})
-	if objects > braces {
-		t.Errorf("a line with %d braces took %.0f allocations", braces, objects)
+	allocations := func(braces int) float64 {
+		text := "lock token " + strings.Repeat(`{"a":`, braces) + "\n"
+		return testing.AllocsPerRun(1, func() {
+			if err := new(locklog.Logs).Read("a.log", strings.NewReader(text)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	if short, long := allocations(500), allocations(2000); long > 8*short {
+		t.Errorf("a line took %.0f allocations, and one with four times as many braces took %.0f", short, long)
 	}
 }
 

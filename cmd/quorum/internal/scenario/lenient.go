@@ -12,8 +12,8 @@ import (
 )
 
 // The YAML library rejects some text that scenario files may contain: a 1.2 directive, invalid UTF-8,
-// control characters, the JSON escapes \/ and \ud83d\ude00, and a question mark in a bracketed list.
-// The last three are replaced with private-use characters while the file is parsed.
+// control characters and JSON's surrogate pairs, such as \ud83d\ude00. A pair is replaced with a
+// private-use character while the file is parsed.
 
 const firstPlaceholder = 0xF0000
 
@@ -22,11 +22,11 @@ var (
 	keyInBraces      = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[{,]\s*[a-z-]+:`) })
 	unusualAnchor    = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[&*][\w-]*(?:[./]\w|[^[:ascii:]])[\pL\pN_./-]*`) })
 	unsupported      = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`\\[\\/]|\\u[dD][89abAB][[:xdigit:]]{2}\\u[[:xdigit:]]{4}|\b\?|[\x{F0000}-\x{10FFFF}]`)
+		return regexp.MustCompile(`\\\\|\\u[dD][89abAB][[:xdigit:]]{2}\\u[[:xdigit:]]{4}|[\x{F0000}-\x{10FFFF}]`)
 	})
 )
 
-// repair turns {at:1s} into {at: 1s}, and renames anchors such as &a.b that the library rejects. It
+// repair turns {at:1s} into {at: 1s}, and renames anchors such as &größe that the library rejects. It
 // can also change strings, so it is only for files that are invalid as they are.
 func repair(text string) string {
 	return unusualAnchor().ReplaceAllStringFunc(keyInBraces().ReplaceAllString(text, "$0 "), func(anchor string) string {

@@ -4,25 +4,23 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
-	"sort"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
-
-var errorPrefix = regexp.MustCompile(`^yaml: (line \d+: )?`)
 
 // parseYAML returns the first document of text that is not empty.
 func parseYAML(text string) (*yaml.Node, error) {
 	var hidden placeholders
 	text = hidden.hide(text)
 	root, err := firstDocument(text)
-	switch {
+	switch syntax, isSyntax := errors.AsType[*yaml.LoadError](err); {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the file is empty")
+	case isSyntax:
+		return nil, fmt.Errorf("line %d: %s", errorLine(syntax), syntax.Message)
 	case err != nil:
-		return nil, fmt.Errorf("line %d: %s", errorLine(text, err), errorPrefix.ReplaceAllString(err.Error(), ""))
+		return nil, err
 	}
 	hidden.restore(root)
 	return root, new(complexity).add(root, nil)
@@ -40,14 +38,15 @@ func firstDocument(text string) (*yaml.Node, error) {
 	}
 }
 
-// errorLine returns the line at which text starts to fail with the syntax error err. The library's
-// own line number may be missing, off by one, or that of the enclosing collection.
-func errorLine(text string, err error) int {
-	lines := strings.SplitAfter(text, "\n")
-	return 1 + sort.Search(len(lines)-1, func(i int) bool {
-		_, partial := firstDocument(strings.Join(lines[:i+1], ""))
-		return partial != nil && partial.Error() == err.Error()
-	})
+// errorLine returns the line that needs a correction. The library notices a missing closing quote,
+// bracket or colon only later, so such an error belongs to the line on which the construct starts.
+func errorLine(err *yaml.LoadError) int {
+	for _, construct := range []string{"quoted scalar", "flow sequence", "flow mapping", "simple key"} {
+		if strings.HasSuffix(err.ContextMsg, construct) {
+			return err.ContextMark.Line
+		}
+	}
+	return err.Mark.Line
 }
 
 func isNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
