@@ -166,14 +166,14 @@ func TestJoint(t *testing.T) {
 		all[m.Name()] = m
 	}
 	pick := func(names string) (out []quorum.Store) {
-		for _, n := range strings.Split(names, "") {
+		for n := range strings.SplitSeq(names, "") {
 			out = append(out, all[n])
 		}
 		return out
 	}
 	majority := func(has map[string]bool, names string) bool {
 		votes := 0
-		for _, n := range strings.Split(names, "") {
+		for n := range strings.SplitSeq(names, "") {
 			votes += map[bool]int{true: 1}[has[n]]
 		}
 		return 2*votes > len(names)

@@ -137,7 +137,7 @@ func proportional(pid int) (all, private float64) {
 	children, _ := filepath.Glob(proc + "task/*/children")
 	for _, file := range children {
 		text, _ := os.ReadFile(file)
-		for _, child := range strings.Fields(string(text)) {
+		for child := range strings.FieldsSeq(string(text)) {
 			a, p := proportional(int(number(child)))
 			all, private = all+a, private+p
 		}

@@ -71,7 +71,7 @@ func plotThroughput(file string, t *setting) error {
 	o := charts.NewBarChartOptionWithData([][]float64{rates})
 	o.Horizontal = true
 	o.Title.Text = "Locks per second: 3 Redis servers, 128 goroutines"
-	o.ValueAxis = []charts.ValueAxisOption{{Min: charts.Ptr(0.0), ValueFormatter: whole}}
+	o.ValueAxis = []charts.ValueAxisOption{{Min: new(0.0), ValueFormatter: whole}}
 	o.CategoryAxis.Labels = labels
 	o.Padding = charts.NewBoxEqual(20)
 	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 900, Height: 120 + 40*len(labels)})

@@ -47,7 +47,7 @@ func resource(t *testing.T, set *config.Set, name string) *config.Resource {
 }
 
 var files = map[string]string{
-	"locks.yaml": "default: memory://a\ninvoices: [memory://b, memory://c, memory://d]\n" +
+	"locks.yaml": "default: memory://a\ninvoices: [memory://b, memory://c?name=c, memory://d]\n" +
 		"reports:\n  stores: [memory://e, memory://f]\n  strategy: unanimous\n  ttl: 30s\n  in_flight: 9\n  order: all at once\n  fail_on_outage: true\n",
 	"locks.json": `{"default": "memory://a", "invoices": ["memory://b", "memory://c", "memory://d"],
 		"reports": {"stores": ["memory://e", "memory://f"], "strategy": "unanimous", "ttl": "30s", "in_flight": 9, "order": "all at once", "fail_on_outage": true}}`,
@@ -154,9 +154,7 @@ func TestReloadedTTLAppliesOnlyToNewLeases(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	for i := range 8 { // acquire leases concurrently with the reload
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for j := range 20 {
 				lease, err := reports.TryAcquire(t.Context(), fmt.Sprint(i, "-", j))
 				if err != nil {
@@ -165,7 +163,7 @@ func TestReloadedTTLAppliesOnlyToNewLeases(t *testing.T) {
 				}
 				_ = lease.Release(t.Context())
 			}
-		}()
+		})
 	}
 	if err := change("reports: {stores: memory://a, ttl: 50s}\n"); err != nil {
 		t.Fatal(err)

@@ -113,7 +113,7 @@ func enclosingRunStores(environ []string) *Settings {
 	}
 	s := newSettings()
 	_ = s.assign("stores", stores, storesVariable, storesVariable) // an error is kept in storesErr
-	for _, entry := range strings.Fields(held) {
+	for entry := range strings.FieldsSeq(held) {
 		if query, ok := strings.CutPrefix(entry, "set:"); ok {
 			s.assignFromHeld(query)
 		}

@@ -162,7 +162,7 @@ func TestCronJobsContinueDuringMembershipChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	last := 0
-	for _, word := range strings.Fields(string(text)) {
+	for word := range strings.FieldsSeq(string(text)) {
 		if token, _ := strconv.Atoi(word); token <= last {
 			t.Errorf("token %d follows %d, want increasing tokens", token, last)
 		} else {

@@ -304,7 +304,7 @@ func pids(t *testing.T, file string, count int) []int {
 	eventually(t, time.Minute, fmt.Sprintf("%d processes in %s", count, file), func() bool {
 		text, _ := os.ReadFile(file)
 		found = nil
-		for _, word := range strings.Fields(string(text)) {
+		for word := range strings.FieldsSeq(string(text)) {
 			if pid, err := strconv.Atoi(word); err == nil {
 				found = append(found, pid)
 			}

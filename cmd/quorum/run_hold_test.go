@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -230,12 +231,7 @@ func TestLossKillsProcessTreeBeforeLeaseExpires(t *testing.T) {
 	// from now.
 	end := time.Now().Add(ttl)
 	eventually(t, time.Until(end), "the child and its descendants to exit", func() bool {
-		for _, pid := range all {
-			if alive(pid) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(all, alive)
 	})
 	r.expect(exit.Lost)
 	if !strings.Contains(r.stderr.String(), "quorum: lock lost") {
@@ -270,7 +266,7 @@ func TestPartitionedChildExitsBeforeTheNextStarts(t *testing.T) {
 	_, set := newRedisSet(t, 3)
 	var proxies []*testserver.Proxy
 	proxied := set
-	for _, dsn := range strings.Fields(set) {
+	for dsn := range strings.FieldsSeq(set) {
 		addr := strings.TrimPrefix(dsn[:strings.LastIndex(dsn, "/")], "redis://")
 		p := testserver.NewProxy(t, addr)
 		proxies = append(proxies, p)

@@ -140,7 +140,7 @@ func (s *secretFixture) arguments(pid int) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, thread := range threads {
 		children, _ := os.ReadFile(thread)
-		for _, child := range strings.Fields(string(children)) {
+		for child := range strings.FieldsSeq(string(children)) {
 			var pid int
 			_, _ = fmt.Sscan(child, &pid)
 			s.arguments(pid)

@@ -104,9 +104,7 @@ func concurrent(t reporter, g fence.Guard, name string) {
 	var highest int64
 	var wg sync.WaitGroup
 	for token := int64(1); token <= 20; token++ {
-		wg.Add(1)
-		go func() { // ends with the check
-			defer wg.Done()
+		wg.Go(func() { // ends with the check
 			mu.Lock()
 			before := highest
 			mu.Unlock()
@@ -121,7 +119,7 @@ func concurrent(t reporter, g fence.Guard, name string) {
 			case !errors.Is(err, fence.ErrStale):
 				t.Errorf("token %d: %v", token, err)
 			}
-		}()
+		})
 	}
 	wg.Wait()
 	if highest != 20 {

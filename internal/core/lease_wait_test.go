@@ -74,7 +74,7 @@ func TestTurnNotificationBeforeResponse(t *testing.T) {
 	l.Notify(0, 0, core.Wake{Kind: core.WakeStarted})
 	l.Notify(at(time.Millisecond), 0, core.Wake{Kind: core.WakeTurn, Counter: 7})
 	l.OnResponse(at(2*time.Millisecond), 0, take.Seq, core.Response{Outcome: core.Contended, Ticket: 5, Left: 30 * time.Second})
-	for wait := 0; wait < 20; wait++ {
+	for range 20 {
 		if calls := l.Calls(); len(calls) > 0 && calls[0].Req.Verb == core.Acquire && calls[0].Req.Wait == core.WaitTake {
 			return
 		}

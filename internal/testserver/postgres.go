@@ -176,7 +176,7 @@ func (n *PostgresNode) signalGroup(sig syscall.Signal) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	for _, field := range strings.Fields(string(children)) {
+	for field := range strings.FieldsSeq(string(children)) {
 		if pid, err := strconv.Atoi(field); err == nil {
 			_ = syscall.Kill(pid, sig) // it may have ended
 		}

@@ -49,7 +49,7 @@ const windowSize = 16 << 20
 // hosts returns the endpoints of a DSN in alphabetical order.
 func hosts(dsn *url.URL) ([]string, error) {
 	var all []string
-	for _, h := range strings.Split(dsn.Host, ",") {
+	for h := range strings.SplitSeq(dsn.Host, ",") {
 		if host, port, err := net.SplitHostPort(h); err == nil && host != "" && port != "" {
 			all = append(all, h)
 		} else if lacksPort(h) {

@@ -2,6 +2,7 @@ package memstore
 
 import (
 	"context"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -171,9 +172,7 @@ func (m *memory) sweep(now model.Time) {
 // deletions per copied key.
 func (m *memory) shrink() {
 	names := make(map[string]*entry, len(m.names))
-	for key, e := range m.names {
-		names[key] = e
-	}
+	maps.Copy(names, m.names)
 	m.names, m.maxNames = names, len(names)
 }
 

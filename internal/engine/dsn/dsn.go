@@ -17,7 +17,7 @@ func Split(text string) []string {
 		return []string{strings.TrimSpace(text)} // one value, for which Parse shows the URL form
 	}
 	var found []string
-	for _, word := range strings.Fields(strings.TrimPrefix(text, "\ufeff")) {
+	for word := range strings.FieldsSeq(strings.TrimPrefix(text, "\ufeff")) {
 		for i, part := range strings.Split(word, ",") {
 			part = strings.Trim(part, `"'`)
 			if i == 0 || startsAnother(found[len(found)-1], part) {

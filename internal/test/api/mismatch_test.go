@@ -147,7 +147,7 @@ func TestMismatchErrorDescribesDifference(t *testing.T) {
 			memory := map[string]*memstore.Store{} // by host
 			locker := func(c client) *quorum.Locker {
 				var stores []quorum.Store
-				for _, name := range strings.Fields(c.names) {
+				for name := range strings.FieldsSeq(c.names) {
 					host := name[len("redis://"):][:1]
 					if memory[host] == nil {
 						memory[host] = memstore.New(name)

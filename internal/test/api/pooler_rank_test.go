@@ -22,8 +22,7 @@ type fixedRankStore struct {
 
 func (s fixedRankStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
 	grant, err := s.pooledStore.Acquire(ctx, r)
-	var refused *quorum.RefusedError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*quorum.RefusedError](err); ok {
 		refused.Rank = s.rank
 	}
 	return grant, err
