@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/quorumlock/quorum v0.0.0-20270105141430-35ff6185b5a7
+	github.com/quorumlock/quorum v0.0.0-20270108093103-7e75261d247c
 	golang.org/x/sync v0.25.0
 )
 
