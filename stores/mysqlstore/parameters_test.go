@@ -75,9 +75,9 @@ func TestTLSParametersOfOtherClients(t *testing.T) {
 		ca   string
 	}{
 		j + "createDatabaseIfNotExist=true&cachePrepStmts=true": {tlsPreferred, ""},
-		j + "useSSL=true":                  {tlsVerifyName, ""}, // stricter than Connector/J
-		j + "useSSL=false&requireSSL=true": {tlsOff, ""},
-		j + "useSSL=true&requireSSL=true&enabledTLSProtocols=TLSv1.2": {tlsUnverified, ""},
+		j + "useSSL=true":                                               {tlsVerifyName, ""}, // stricter than Connector/J
+		j + "useSSL=false&requireSSL=true":                              {tlsOff, ""},
+		j + "useSSL=true&requireSSL=true&enabledTLSProtocols=TLSv1.2":   {tlsUnverified, ""},
 		j + "requireSSL=yes":                                            {tlsUnverified, ""},
 		j + "useSSL=true&verifyServerCertificate=false":                 {tlsPreferred, ""},
 		j + "verifyServerCertificate=true&useSSL=true&requireSSL=false": {tlsVerifyName, ""},
