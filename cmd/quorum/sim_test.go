@@ -82,7 +82,7 @@ func TestSimUsage(t *testing.T) {
 		{"--seeds 0", "--seeds, --jobs and --for must be positive"},
 		{"--trace", "--trace requires --seed"},
 		{"--trace --seed 1 --seeds 2", "cannot be combined with --seeds"},
-		{"--seeds 1.5", "expected a number"},
+		{"--seeds 1.5", "must be an integer"},
 		{"--for 1s --seeds 2", "cannot be combined with --seeds or --trace"},
 		{"again", "sim accepts only the subcommands"},
 	} {

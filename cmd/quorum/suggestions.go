@@ -61,15 +61,6 @@ func flagError(cmd *cobra.Command, err error) error {
 			return exit.Usagef("%v; use --%s", err, suggestion)
 		}
 	}
-	if text, _, bad := strings.Cut(err.Error(), ": time: unknown unit"); bad {
-		return exit.Usagef("%s: unknown unit; use ms, s, m or h, as in 30s or 24h", text)
-	}
-	if text, _, bad := strings.Cut(err.Error(), ": time: "); bad {
-		return exit.Usagef("%s: expected a duration with a unit, such as 30s or 1m30s", text)
-	}
-	if text, _, bad := strings.Cut(err.Error(), ": strconv."); bad {
-		return exit.Usagef("%s: expected a number", text)
-	}
 	return exit.Usagef("%v; see %s --help", err, cmd.CommandPath())
 }
 

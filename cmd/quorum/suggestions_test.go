@@ -48,8 +48,7 @@ func TestUsageErrorsSuggestEquivalentFlags(t *testing.T) {
 		"-name=x":          "unknown shorthand flag: 'n' in -name=x; use --label",
 		"-child-exit-code": "unknown shorthand flag: 'c' in -child-exit-code; omit it: quorum always behaves this way",
 		"--nonsense":       "unknown flag: --nonsense; see quorum run --help",
-		"--wait 10x":       `invalid argument "10x" for "--wait" flag: unknown unit; use ms, s, m or h, as in 30s or 24h`,
-		"--wait 10":        `invalid argument "10" for "--wait" flag: expected a duration with a unit, such as 30s or 1m30s`,
+		"--wait 10":        `invalid argument "10" for "--wait" flag: must be a duration like "30s" or "5m"; see quorum run --help`,
 		"--ttl 0s":         "--ttl 0s: must be positive and at most --max-ttl (1m0s)",
 		"--order x":        `--order "x": must be one of quorum-at-once, first-then-rest, all-at-once or in-order`,
 	} {
