@@ -279,19 +279,17 @@ func (l *Lease) diagnose(now clock.Instant, n core.Notice, why core.Failure) *fa
 		}
 	}
 	if f.reason == reasonHeld && n.Failure == core.FailureHeld {
-		f.reason = l.reasonAfterRejection(n.End)
+		f.reason = l.reasonAfterRejection()
 	}
 	return f.build()
 }
 
 // reasonAfterRejection returns reasonHeld for a wait that has ended after a rejection, unless it has ended before
-// the stores could show that anybody holds the lock.
-func (l *Lease) reasonAfterRejection(end core.End) reason {
+// the stores could show that anybody holds the lock. That is no outage either, because too few stores have failed.
+func (l *Lease) reasonAfterRejection() reason {
 	switch {
 	case l.pending.idle || l.pending.forcedOut: // the reason does not come from the lease's own rejections
 		return reasonHeld
-	case l.machine.HeardTooFew() && end == core.EndWaitLimit:
-		return reasonNoQuorum
 	case l.machine.HeardTooFew() || l.machine.MetOnlyQueues():
 		return reasonNone
 	}

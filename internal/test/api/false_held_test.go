@@ -299,3 +299,16 @@ func TestSingleAttemptWithAShortTimeoutOutwaitsACrashedWaiter(t *testing.T) {
 		})
 	}
 }
+
+// The wait ends when only the nearest store has reported the holder. The others are distant, but have not failed.
+func TestWaitThatEndsAfterOneRejectionReportsNoOutage(t *testing.T) {
+	inBubble(t, 5, func(t *testing.T, b *bed) {
+		must(t, b.locker(), "k")
+		v := b.view()
+		v.inject(storetest.Always(storetest.Latency(400*time.Millisecond)), b.queryOrder("k")[1:]...)
+		_, err := b.lockerOn(v).Acquire(t.Context(), "k", quorum.Wait(10*time.Millisecond))
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, quorum.ErrNoQuorum) {
+			t.Errorf("got %v, want the deadline without ErrNoQuorum", err)
+		}
+	})
+}
