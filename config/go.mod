@@ -4,6 +4,6 @@ go 1.27.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.4.3
-	github.com/quorumlock/quorum v0.0.0-20270108093103-7e75261d247c
+	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
 	go.yaml.in/yaml/v4 v4.0.0
 )

@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108093103-7e75261d247c
+	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
 	github.com/robfig/cron/v3 v3.0.1
 )

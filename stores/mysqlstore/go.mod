@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/quorumlock/quorum v0.0.0-20270108093103-7e75261d247c
+	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect
