@@ -49,7 +49,7 @@ func (s *serverStore) Epoch(ctx context.Context) (Epoch, error) {
 func (s *serverStore) Swap(ctx context.Context, key string, old, put register.Value) (register.Response, error) {
 	r := s.request
 	r.Key = key
-	if key != RecordKey {
+	if key != RecordKey && key != RosterKey {
 		r.Limit = s.bulkLimit
 	}
 	a, err := call(ctx, r.Limit, s, func(ctx context.Context) (register.Response, error) { return swapValue(ctx, s, r, old, put) })

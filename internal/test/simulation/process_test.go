@@ -20,6 +20,7 @@ type process struct {
 	cutOff    atomic.Uint32 // a storeMask of the stores that it cannot reach, which the timeline does not record because they excuse nothing
 	blind     atomic.Bool   // its queries for the stage fail, which excuses nothing either
 	floor     int64         // the lowest token that its acquisitions request
+	second    bool          // it reaches the second server of a store; see runDispute
 	onStage   func()        // if set, called when one of its requests changes the stage of a store
 
 	wrap func(id int, store fullStore) fullStore // if set, replaces each store behind its links

@@ -1,0 +1,202 @@
+package roster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/engine/replica"
+)
+
+// Round is one comparison of the stores' numbers. It needs one request to each store if they agree.
+type Round struct {
+	*Roster
+	began  clock.Instant
+	leaves []leaf
+	enough chan struct{} // closed once a quorum has been read, or every store has been tried
+	// overturned is set if a store that was accepted turns out to be superseded. No later grant of the
+	// round counts then, because it could complete a quorum with that store's.
+	overturned atomic.Bool
+	publishing chan struct{} // has an element while publish runs
+
+	state     sync.Mutex // guards the leaves and hasEnough
+	hasEnough bool
+}
+
+// leaf is what a round knows about one store.
+type leaf struct {
+	accepted  atomic.Bool
+	exam      *exam // the latest
+	tried     bool  // a reading has ended
+	takesPart bool  // it is not known to lack values
+	page      *page // nil until the store has been read
+	judged    bool
+	known     number // if judged: the highest number for its name that a verdict has considered
+	announce  number // what the other stores may learn; zero until the rules have been applied
+}
+
+// exam is one attempt to decide whether a store's grants count.
+type exam struct {
+	done chan struct{}
+	err  error // why the grants do not count; set before done is closed
+}
+
+// ErrUnverified means that a grant must not count, although no dispute about its store is known.
+var ErrUnverified = errors.New("a server of this set has been replaced or restored; try again")
+
+func newRound(r *Roster, now clock.Instant) *Round {
+	round := &Round{Roster: r, began: now, leaves: make([]leaf, len(r.stores)), enough: make(chan struct{}), publishing: make(chan struct{}, 1)}
+	for i := range round.leaves {
+		round.leaves[i].exam, round.leaves[i].takesPart = &exam{done: make(chan struct{})}, r.stores[i] != nil
+	}
+	return round
+}
+
+func (r *Round) start() {
+	for i := range r.leaves {
+		go r.examine(i, r.latest(i), false) // ends with its calls, which have timeouts, or with Close
+	}
+}
+
+func (r *Round) latest(i int) *exam {
+	r.state.Lock()
+	defer r.state.Unlock()
+	return r.leaves[i].exam
+}
+
+// Accepts reports whether the grants of a leaf are already known to count.
+func (r *Round) Accepts(leaf int) bool {
+	return r == nil || r.leaves[leaf].accepted.Load() && !r.overturned.Load()
+}
+
+// Verify waits for the verdict on a leaf that has just responded, and returns nil if its grants count.
+// If the leaf was down when the round began, it is read again. See [IsVerdict] for the error.
+func (r *Round) Verify(ctx context.Context, leaf int) error {
+	if r.Accepts(leaf) {
+		return nil
+	}
+	e := r.latest(leaf)
+	err := e.wait(ctx)
+	if !IsVerdict(err) && ctx.Err() == nil {
+		err = r.examineAgain(leaf, e).wait(ctx)
+	}
+	if err == nil && r.overturned.Load() {
+		return ErrUnverified
+	}
+	return err
+}
+
+// IsVerdict reports whether a result of [Round.Verify] is nil, a [*DisputeError] or [ErrUnverified].
+// Otherwise a request has failed before the rules could be applied.
+func IsVerdict(err error) bool {
+	_, disputed := errors.AsType[*DisputeError](err)
+	return err == nil || disputed || errors.Is(err, ErrUnverified)
+}
+
+func (e *exam) wait(ctx context.Context) error {
+	select {
+	case <-e.done:
+		return e.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// examineAgain returns an exam of a leaf that is later than previous, and starts it if necessary.
+func (r *Round) examineAgain(i int, previous *exam) *exam {
+	r.state.Lock()
+	defer r.state.Unlock()
+	l := &r.leaves[i]
+	if l.exam == previous {
+		l.exam = &exam{done: make(chan struct{})}
+		go r.examine(i, l.exam, true) // ends with its calls, which have timeouts, or with Close
+	}
+	return l.exam
+}
+
+// examine decides on a leaf, and then tells the stores about each other's numbers. It waits for other
+// stores only until a quorum has been read, and at most for a quarter of a call's timeout.
+func (r *Round) examine(i int, e *exam, again bool) {
+	var once sync.Once
+	decide := func(err error) {
+		once.Do(func() {
+			if wasAccepted := r.leaves[i].accepted.Swap(err == nil); wasAccepted && err != nil {
+				r.overturned.Store(true)
+			}
+			e.err = err
+			close(e.done)
+		})
+	}
+	patience, cancel := context.WithTimeout(r.ctx, r.client.Request.Limit/4)
+	defer cancel()
+	if takesPart, err := r.read(i, again); !takesPart {
+		decide(nil)
+		return
+	} else if err != nil {
+		decide(err)
+		return
+	}
+	select {
+	case <-r.enough:
+	case <-patience.Done():
+	}
+	defer r.beginUpdate()()
+	for j := range r.leaves {
+		if earlier := r.contradicted(j, i); earlier != nil && earlier.wait(r.ctx) == nil {
+			_ = r.examineAgain(j, earlier).wait(r.ctx) // a rejection overturns the round
+		}
+	}
+	decide(r.judge(i, decide))
+	r.publish()
+}
+
+// read reads the page of a leaf. Locks must work without values, so a store takes no part if it has
+// responded to another request after the first reading failed, and still cannot be read.
+func (r *Round) read(i int, again bool) (takesPart bool, err error) {
+	if r.stores[i] != nil {
+		_, err = r.update(i, nil)
+	}
+	r.state.Lock()
+	defer r.state.Unlock()
+	l := &r.leaves[i]
+	unreadable := again && l.page == nil && r.ctx.Err() == nil
+	if errors.Is(err, replica.ErrUnsupported) || unreadable {
+		l.takesPart = false
+	}
+	l.tried = true
+	allTried := true
+	for j := range r.leaves {
+		allTried = allTried && r.leaves[j].tried
+	}
+	if !r.hasEnough && (allTried || r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil })) {
+		r.hasEnough = true
+		close(r.enough)
+	}
+	return l.takesPart, err
+}
+
+// contradicted returns the latest exam of a leaf if a store that has responded late knows a higher number
+// for it than its verdict has considered. Usually, another client has just numbered that same server.
+// Only a store that has yet to be judged counts as late, so two exams never wait for each other.
+func (r *Round) contradicted(leaf, late int) *exam {
+	r.state.Lock()
+	defer r.state.Unlock()
+	l, witness := &r.leaves[leaf], &r.leaves[late]
+	if l.judged && !witness.judged && l.known.before(witness.page.Names[r.names[leaf]]) {
+		return l.exam
+	}
+	return nil
+}
+
+// update reads the page of a leaf, and writes it if edit is not nil and changes it.
+func (r *Round) update(i int, edit func(*page)) (page, error) {
+	p, err := replica.UpdateRoster(r.ctx, r.stores[i], edit)
+	if err == nil {
+		r.state.Lock()
+		defer r.state.Unlock()
+		r.leaves[i].page = &p
+	}
+	return p, err
+}
