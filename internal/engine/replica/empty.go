@@ -62,7 +62,7 @@ func (s *Set) listsNone(ctx context.Context, v survey, matches func(key string) 
 func (s *Set) completeNew(ctx context.Context) error {
 	v := s.survey(ctx)
 	responding := v.filter(v.responded)
-	empty := s.listsNone(ctx, v, func(string) bool { return true })
+	empty := s.listsNone(ctx, v, func(key string) bool { return key != RosterKey })
 	allListed := len(v.filter(v.responded)) == len(responding)
 	if !empty || !allListed || !s.Quorum(v.pending) || len(v.filter(v.complete)) > 0 {
 		return ErrBlocked
