@@ -154,8 +154,8 @@ func (b *batch) plan(snap *snapshot) (changedRecord *record, changedLock *lock) 
 			changedLock = l
 		}
 	}
-	if rec != before {
-		changedRecord = &record{epoch: snap.status.Epoch, complete: snap.record.complete, state: rec}
+	if rec != before || snap.lacksCreated() {
+		changedRecord = snap.successor(rec)
 	}
 	return changedRecord, changedLock
 }

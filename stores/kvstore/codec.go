@@ -50,6 +50,18 @@ func (c *codec) constant(n uint64) {
 	}
 }
 
+// optional reports whether an appended field follows. Its tag distinguishes it from other appended
+// fields, so that any of them can be absent. set tells an encoder whether the field has a value.
+func (c *codec) optional(tag byte, set bool) bool {
+	if c.decoding {
+		set = len(c.data) > 0 && c.data[0] == tag
+	}
+	if set {
+		c.constant(uint64(tag))
+	}
+	return set
+}
+
 // flags stores booleans in one number, starting at the lowest bit.
 func (c *codec) flags(all ...*bool) {
 	var bits uint64

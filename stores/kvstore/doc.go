@@ -102,7 +102,8 @@
 //     therefore affects only performance.
 //  8. A missing record or a new epoch starts a quarantine. The record is created empty, and a second
 //     write starts the quarantine. A creation that is delayed until after the next data loss
-//     therefore cannot store a quarantine that has already elapsed.
+//     therefore cannot store a quarantine that has already elapsed. In all these rules, a table that is
+//     newer than its record counts as a new epoch; see [Status.Created].
 //
 // No lock value is missed:
 //

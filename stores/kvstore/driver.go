@@ -84,6 +84,10 @@ type Status struct {
 	// in between. A change starts a quarantine. The loss of all keys is detected without it, so it is
 	// empty for a service that can lose nothing else.
 	Epoch string
+	// Created is when the table that Get has read was created, or zero if that is unknown. Loading a dump
+	// creates the table again, so a later time than the recorded one starts a quarantine. An earlier one
+	// does not, because a server may report both for a while.
+	Created time.Time
 	// Server identifies the server or cluster, to detect two members of a set that are the same. It
 	// may be empty.
 	Server string

@@ -43,3 +43,13 @@ func (s *Store) CongestionRecords() int {
 	defer s.mu.Unlock()
 	return len(s.congestion)
 }
+
+// WithoutCreated returns an item as a client that does not know [Status.Created] would rewrite it.
+func WithoutCreated(key string, data []byte) []byte {
+	var r record
+	if key != recordKey || decode(key, Item{data, "v"}, &r) != nil {
+		return data
+	}
+	r.created = 0
+	return encode(&r)
+}

@@ -45,6 +45,7 @@ type record struct {
 	epoch    string // the server's epoch when the record was last written
 	complete int64  // the base for which no lock value is missing
 	state    model.Record
+	created  int64 // the latest [Status.Created] that the state accounts for, in microseconds; 0 if unknown
 }
 
 func (r *record) fields(c *codec) {
@@ -64,6 +65,9 @@ func (r *record) fields(c *codec) {
 	integer(c, &s.Base, 0)
 	integer(c, &s.Step, 0)
 	integer(c, &s.Moved, 0)
+	if c.optional('T', r.created != 0) {
+		integer(c, &r.created, 0)
+	}
 }
 
 // lock is the state of one key.

@@ -26,5 +26,6 @@
 // mysqldump without --single-transaction.
 //
 // A promoted replica may lack recent writes, so it is quarantined. So is a server that has
-// restarted, because a replica may have granted locks in the meantime. See docs/stores/mysql.md.
+// restarted, because a replica may have granted locks in the meantime. A table that was restored from a
+// dump is recognized by its creation time, and is also quarantined. See docs/stores/mysql.md.
 package mysqlstore

@@ -133,6 +133,7 @@ func configOf(ctx context.Context, dsn *url.URL) (*mysql.Config, error) {
 		mysql.AddParam("autocommit", "1"),
 		mysql.AddParam("lock_wait_timeout", lockWait),
 		mysql.AddParam("innodb_lock_wait_timeout", lockWait),
+		mysql.AddParam("time_zone", utc),
 		mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) error {
 			current := user()
 			c.User = current.Username()

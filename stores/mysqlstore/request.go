@@ -139,10 +139,10 @@ func (s *session) statements(p plan) (batch []string) {
 		batch = s.committed(batch, p.write, rowCount)
 	}
 	if p.read != "" {
-		batch = s.transaction(batch, s.bounded(p.read))
+		batch = s.transaction(batch, s.withSettings(p.read))
 	}
 	if p.inspect { // identify is last, so that it marks only sessions in which the rest has run
-		batch = s.transaction(batch, s.bounded(fmt.Sprintf(inspection, s.name)), s.bounded(fmt.Sprintf(schemaQuery, s.name)),
+		batch = s.transaction(batch, s.withSettings(fmt.Sprintf(inspection, s.name)), s.withSettings(fmt.Sprintf(schemaQuery, s.name)),
 			countsOne, rowCount, identify, rowCount)
 	}
 	return append(batch, statusQuery)

@@ -82,6 +82,10 @@ const (
 // lock. MySQL allows no less. An owned pool has it as a setting of its sessions.
 const lockWait = "1"
 
+// utc is the time zone of queries. In another one, a table's creation time is ambiguous when daylight
+// saving time ends. An owned pool has it as a setting of its sessions.
+const utc = "'+00:00'"
+
 // A write on the caller's *sql.DB commits itself. With a separate COMMIT, a client that paused or lost its
 // network in between would keep the row locked indefinitely. MySQL cannot limit the row lock waits of a single
 // statement, so the limits are set and restored in the same way. IFNULL keeps the saved settings during a retry.
@@ -93,13 +97,13 @@ const (
 		"innodb_lock_wait_timeout = CAST(@quorum_row_wait AS SIGNED), @quorum_autocommit = NULL, @quorum_table_wait = NULL, @quorum_row_wait = NULL"
 )
 
-// bounded limits a query's waits for metadata locks. Reads take no row locks.
-func (s *session) bounded(query string) string {
+// withSettings sets a query's time zone, and limits its waits for metadata locks. Reads take no row locks.
+func (s *session) withSettings(query string) string {
 	if s.owned {
 		return query
 	}
-	return "/*M! SET STATEMENT lock_wait_timeout = " + lockWait + " FOR */ SELECT /*+ SET_VAR(lock_wait_timeout = " + lockWait + ") */" +
-		strings.TrimPrefix(query, "SELECT")
+	return "/*M! SET STATEMENT lock_wait_timeout = " + lockWait + ", time_zone = " + utc + " FOR */ " +
+		"SELECT /*+ SET_VAR(lock_wait_timeout = " + lockWait + ") SET_VAR(time_zone = " + utc + ") */" + strings.TrimPrefix(query, "SELECT")
 }
 
 // do commits a write, and then runs a read and checks the server. Either statement may be empty.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -30,7 +31,7 @@ const pageSize = 100
 
 // Get implements [kvstore.Driver].
 func (t *table) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
-	r, err := t.do(ctx, "", t.selectKeys(keys))
+	r, err := t.doAndGet(ctx, "", keys)
 	return r.inOrder(keys), r.status, err
 }
 
@@ -52,7 +53,7 @@ func (t *table) PutGet(ctx context.Context, key string, value []byte, expect str
 	} else {
 		write = fmt.Sprintf("UPDATE `%s` SET version = X'%x', value = X'%x' WHERE id = X'%x' AND version = X'%x' AND %s", t.name, version, value, key, expect, writable)
 	}
-	r, err := t.do(ctx, write, t.selectKeys(keys))
+	r, err := t.doAndGet(ctx, write, keys)
 	if !r.changed {
 		version = ""
 	}
@@ -77,7 +78,27 @@ func (t *table) List(ctx context.Context, prefix, cursor string) (page map[strin
 	return r.items, next, err
 }
 
+// doAndGet commits a write, if there is one, and then reads keys and the table's creation time.
+func (t *table) doAndGet(ctx context.Context, write string, keys []string) (result, error) {
+	r, err := t.do(ctx, write, t.selectKeys(keys))
+	if err != nil || len(keys) == 0 {
+		return r, err
+	}
+	seconds, err := strconv.ParseInt(r.items[""].Version, 10, 64)
+	if err != nil {
+		return result{}, fmt.Errorf("information_schema.tables has no CREATE_TIME for table %s, so a restored dump would go unnoticed; "+
+			"if this persists, connect directly to MySQL 8.0 or MariaDB 10.11, or later", t.name)
+	}
+	r.status.Created = time.Unix(seconds, 0)
+	return r, nil
+}
+
 // selectKeys reads all keys from one snapshot. Its LIMIT overrides the session's sql_select_limit.
+//
+// A row without a key has the table's creation time as its version. Nothing else shows a client without
+// the PROCESS privilege that a dump was loaded, and every read must check it, because connections outlive
+// a restore. It is not one of the statistics that MySQL caches, and the statement's metadata lock ensures
+// that it belongs to the table that was read.
 func (t *table) selectKeys(keys []string) string {
 	if len(keys) == 0 {
 		return ""
@@ -86,7 +107,8 @@ func (t *table) selectKeys(keys []string) string {
 	for i, key := range keys {
 		literals[i] = fmt.Sprintf("X'%x'", key)
 	}
-	return fmt.Sprintf("SELECT id, version, value FROM `%s` WHERE id IN (%s) LIMIT %d", t.name, strings.Join(literals, ","), len(keys))
+	return fmt.Sprintf("SELECT id, version, value FROM `%s` WHERE id IN (%s) UNION ALL SELECT NULL, UNIX_TIMESTAMP(create_time), NULL "+
+		"FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '%[1]s' LIMIT %[3]d", t.name, strings.Join(literals, ","), len(keys)+1)
 }
 
 // Advice implements [quorum.Adviser].

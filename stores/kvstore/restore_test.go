@@ -1,0 +1,126 @@
+package kvstore_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/stores/kvstore"
+)
+
+// dated is a server that reports when its table was created.
+type dated struct {
+	kvstore.Driver
+	created time.Time
+}
+
+func (d *dated) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
+	items, status, err := d.Driver.Get(ctx, keys...)
+	status.Epoch, status.Created = "0", d.created // the server keeps running while the items are replaced
+	return items, status, err
+}
+
+// unaware is a client that neither reads nor keeps the creation time.
+type unaware struct{ *dated }
+
+func (d unaware) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
+	items, status, err := d.dated.Get(ctx, keys...)
+	status.Created = time.Time{}
+	return items, status, err
+}
+
+func (d unaware) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
+	return d.dated.Put(ctx, key, kvstore.WithoutCreated(key, value), expect)
+}
+
+// dump returns a function that loads the current items into a newer table.
+func (s *scene) dump(table *dated) (load func()) {
+	replace := s.server.Replica()
+	return func() {
+		replace()
+		table.created = table.created.Add(time.Second)
+	}
+}
+
+func (s *scene) wantQuarantine(store *kvstore.Store) {
+	s.Helper()
+	_, err := store.Acquire(s.Context(), request("k"))
+	acceptance.WantOutcome(s, err, quorum.OutcomeQuarantined)
+}
+
+func (s *scene) awaitRecovery(store *kvstore.Store) {
+	s.Helper()
+	s.now = s.now.Add(ttl)
+	step := s.step(store)
+	s.check(store.Raise(s.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Step: step.Step}))
+}
+
+func TestRestoredDumpRepeatsNoToken(t *testing.T) {
+	s := newScene(t)
+	table := &dated{s.server, origin}
+	running := s.client(table)
+	s.use(running, "other")
+	load := s.dump(table)
+	last := s.use(s.client(table), "k")
+	for _, client := range []*kvstore.Store{running, s.client(table)} {
+		load()
+		s.wantQuarantine(client)
+		s.awaitRecovery(client)
+		token := s.use(client, "k")
+		if token <= last {
+			t.Errorf("token %d follows %d", token, last)
+		}
+		last = token
+		s.now = s.now.Add(time.Hour)
+	}
+}
+
+func TestClientsWithAndWithoutTheCreationTimeShareAStore(t *testing.T) {
+	s := newScene(t)
+	table := &dated{s.server, origin}
+	current, earlier := s.client(table), s.client(unaware{table})
+	for range 2 {
+		s.now = s.now.Add(time.Hour) // the next request rewrites the record
+		s.use(earlier, "k")
+		s.use(current, "k")
+	}
+	s.dump(table)()
+	s.wantQuarantine(current)
+	s.wantQuarantine(earlier)
+	s.awaitRecovery(earlier)
+	s.use(current, "k")
+	s.use(earlier, "k")
+}
+
+// After a chmod of its files, MariaDB reports the old time for each instance of the table that it has open.
+func TestAlternatingCreationTimesCauseOneQuarantine(t *testing.T) {
+	s := newScene(t)
+	outdated, updated := s.client(&dated{s.server, origin}), s.client(&dated{s.server, origin.Add(time.Second)})
+	s.use(outdated, "k")
+	s.wantQuarantine(updated)
+	s.awaitRecovery(outdated)
+	s.use(updated, "k")
+	s.use(outdated, "k")
+}
+
+func TestNewEpochAcceptsAnEarlierCreationTime(t *testing.T) {
+	s := newScene(t)
+	s.use(s.client(&dated{s.server, origin.Add(time.Hour)}), "k")
+	replica := &promoted{dated{s.server, origin}}
+	client := s.client(replica)
+	s.wantQuarantine(client)
+	s.awaitRecovery(client)
+	s.dump(&replica.dated)()
+	s.wantQuarantine(client)
+}
+
+// promoted is a server with another epoch.
+type promoted struct{ dated }
+
+func (d *promoted) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
+	items, status, err := d.dated.Get(ctx, keys...)
+	status.Epoch = "1"
+	return items, status, err
+}
