@@ -55,35 +55,6 @@ func NewSQL(db Execer, dialect Dialect, table string) (*SQL, error) {
 
 var errNoDatabase = errors.New("fence: the guard has no database: create it with NewSQL and pass a database, or a transaction to In")
 
-// Setup creates the table if it does not exist. It never alters an existing table, and needs only
-// the right to read one. Several processes may call it concurrently, outside a transaction.
-func (s *SQL) Setup(ctx context.Context) error {
-	if s.db == nil || s.table == "" {
-		return errNoDatabase
-	}
-	columns := "name, token"
-	definition := "(name TEXT PRIMARY KEY, token BIGINT NOT NULL)"
-	if s.dialect == MySQL {
-		columns += ", admitted"
-		// Names are binary because collations ignore case, accents or trailing spaces. The server's
-		// default engine may lack transactions, and its default row format may lack long keys.
-		definition = fmt.Sprintf("(name VARBINARY(%d) PRIMARY KEY, token BIGINT NOT NULL, admitted BIGINT NOT NULL)"+
-			" ENGINE=InnoDB ROW_FORMAT=DYNAMIC", maxMySQLName)
-	}
-	// IF NOT EXISTS still fails without the CREATE privilege, and on PostgreSQL also if another
-	// process is creating the table.
-	_, err := s.db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS "+s.table+" "+definition)
-	if err != nil && !s.canRead(ctx, columns) {
-		return fmt.Errorf("fence: table %q with the columns %s is not readable, and creating it failed: %w", s.table, columns, err)
-	}
-	return nil
-}
-
-func (s *SQL) canRead(ctx context.Context, columns string) bool {
-	_, err := s.db.ExecContext(ctx, "SELECT "+columns+" FROM "+s.table+" WHERE 1 = 0")
-	return err == nil
-}
-
 // In returns a guard that runs its statements in tx, which must be the transaction of the write.
 // With a connection pool, the check commits separately, and a stale write can follow it.
 func (s *SQL) In(tx Execer) *SQL {

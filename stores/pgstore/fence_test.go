@@ -188,3 +188,35 @@ func TestFenceSetupNeedsThePrivilegeOnlyForAMissingTable(t *testing.T) {
 		t.Errorf("with the table: %v", err)
 	}
 }
+
+func TestFenceSetupDoesNotHideATableLaterInTheSearchPath(t *testing.T) {
+	t.Parallel()
+	a := newApplication(t)
+	first, role := newSchema(), a.schema
+	run(t, a.pool, fenceTable+"; INSERT INTO fence VALUES ('invoices', 9); CREATE ROLE "+role+
+		"; CREATE SCHEMA "+first+" AUTHORIZATION "+role+"; GRANT USAGE ON SCHEMA "+a.schema+" TO "+role)
+	_, guard := a.replica(t, func(c *pgx.ConnConfig) {
+		c.RuntimeParams["role"], c.RuntimeParams["search_path"] = role, first+","+a.schema
+	})
+
+	if guard.Setup(t.Context()) == nil {
+		t.Error("Setup succeeded although the table is not readable")
+	}
+	run(t, a.pool, "GRANT SELECT, INSERT, UPDATE ON fence TO "+role)
+	if err := guard.Setup(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if err := guard.Admit(t.Context(), "invoices", 5); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("token 5 after token 9: %v, want ErrStale", err)
+	}
+}
+
+func TestFenceSetupCreatesTheTableInATransaction(t *testing.T) {
+	t.Parallel()
+	a := newApplication(t)
+	_, guard := a.replica(t)
+	err := pgx.BeginFunc(t.Context(), a.pool, func(tx pgx.Tx) error { return guard.In(pgxTx{tx}).Setup(t.Context()) })
+	if err := errors.Join(err, guard.Admit(t.Context(), "invoices", 1)); err != nil {
+		t.Error(err)
+	}
+}
