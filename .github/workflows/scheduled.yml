@@ -1,4 +1,4 @@
-# These checks take too long to run for every change, or depend on few changes.
+# These checks take too long to run for every change, depend on few changes, or can fail without a change.
 # Unlike the merge gate, they use new seeds in each run.
 name: Scheduled
 
@@ -19,6 +19,7 @@ jobs:
         include:
           - { name: versions, command: make test-matrix SEED=$GITHUB_RUN_ID }
           - { name: 32-bit, command: make cross PACKAGES=github.com/quorumlock/quorum/... }
+          - { name: vulnerabilities, command: make vulncheck }
           - { name: searches, command: make exhaustive }
           - { name: simulation, command: make sim SIM_TIME=60m SEED=$GITHUB_RUN_ID }
           - { name: unit, command: make test HEAVY=1 SEED=$GITHUB_RUN_ID }
