@@ -35,7 +35,7 @@ func TestUnsafeServersAreRejected(t *testing.T) {
 		}
 		const flush = "SET GLOBAL innodb_flush_log_at_trx_commit = "
 		changes := []change{
-			{"ALTER TABLE " + table + " ENGINE = MyISAM", "ALTER TABLE " + table + " ENGINE = InnoDB", "is MyISAM, not InnoDB", true},
+			{"ALTER TABLE {table} ENGINE = MyISAM", "ALTER TABLE {table} ENGINE = InnoDB", "is MyISAM, not InnoDB", true},
 		}
 		if f == mySQL { // the plugin opens no port until the group is started
 			n.Exec(t, "INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
@@ -44,9 +44,10 @@ func TestUnsafeServersAreRejected(t *testing.T) {
 		}
 		for _, c := range changes {
 			t.Run(c.want, func(t *testing.T) {
-				r := newRequest(c.want)
+				table, dsn := limited(t, n) // ALTER TABLE can quarantine it
+				s, r := voting(t, open(t, dsn)), newRequest(c.want)
 				acceptance.MustAcquire(t, s, r)
-				if n.Exec(t, c.apply); c.inspected {
+				if n.Exec(t, strings.ReplaceAll(c.apply, "{table}", table)); c.inspected {
 					s.AgeInspection()
 				}
 				for _, client := range []*mysqlstore.Store{s, s, open(t, dsn), onPool(t, pool(t, n.Addr, ""), table)} {
@@ -54,7 +55,7 @@ func TestUnsafeServersAreRejected(t *testing.T) {
 					wantError(t, err, quorum.ErrUnsupported, c.want)
 				}
 				wantError(t, s.Setup(t.Context()), quorum.ErrUnsupported, c.want)
-				n.Exec(t, c.revert)
+				n.Exec(t, strings.ReplaceAll(c.revert, "{table}", table))
 				acceptance.MustExtend(t, s, r)
 			})
 		}
