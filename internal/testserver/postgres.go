@@ -124,6 +124,30 @@ func (n *PostgresNode) Exec(statements ...string) {
 	n.tool("psql", "--no-psqlrc", "--dbname", n.URL(), "--command", strings.Join(statements, ";\n"))
 }
 
+// Dump runs pg_dump with the given arguments, and returns the file that it has written.
+// Parallel tests may call Dump and Restore.
+func (n *PostgresNode) Dump(t testing.TB, args ...string) (file string) {
+	t.Helper()
+	file = filepath.Join(t.TempDir(), "dump.sql")
+	n.client(t, "pg_dump", append(args, "--file", file)...)
+	return file
+}
+
+// Restore executes a file from Dump, and fails the test if a statement fails.
+func (n *PostgresNode) Restore(t testing.TB, file string) {
+	t.Helper()
+	n.client(t, "psql", "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--file", file)
+}
+
+// client runs a client program against the server. Unlike tool, it can access the test's files.
+func (n *PostgresNode) client(t testing.TB, program string, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), filepath.Join(n.bin, program), append(args, "--dbname", n.URL())...)
+	if text, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", program, err, text)
+	}
+}
+
 // Stop kills all processes of the server as kill -9 does.
 func (n *PostgresNode) Stop() {
 	n.t.Helper()

@@ -19,6 +19,10 @@ func (s *Store) Advice() []string {
 	case fullPageWritesOff:
 		all = append(all, "full_page_writes is off, so a machine crash can corrupt tables; turn it on")
 	}
+	if s.needsOwner(s.restoreCheck.Load()) {
+		all = append(all, "schema "+s.schema+" cannot detect a restored dump, after which two clients could hold one lock; "+
+			"call Setup or run quorum doctor as the owner of its tables, while no dump is running")
+	}
 	if s.publicFromDSN && s.createdTables.Load() {
 		all = append(all, "quorum created its tables and functions in the schema public, "+publicCause+
 			"; unless you intend that, drop them and remove the parameter before other clients use the store")

@@ -31,8 +31,9 @@
 // disk. The server counts it in pg_stat_database and logs it if log_temp_files is that low.
 //
 // A request detects a promoted standby by its timeline, and a restored backup by a log position
-// before one that a client has seen. The store closes connections to a read-only server, and
-// resets the pool when the server changes.
+// before one that a client has seen. It detects a restored dump because the record was inserted
+// again, or is in a new table. The store closes connections to a read-only server, and resets the
+// pool when the server changes.
 //
 // # Stored data
 //
@@ -44,6 +45,7 @@
 //
 // Functions whose names end in _v2 are optional fast paths, and ticket_v3 makes the order of
 // waiters independent of the clock. Clients with and without them can share a schema.
+// Those that end in _v4 detect a restored dump for all clients of the schema.
 //
 // To release a lock manually, delete its row:
 //

@@ -24,7 +24,7 @@ func TestRecordedDataOpens(t *testing.T) {
 		}
 		s := store(t, p, pgstore.Schema(schema))
 		exec(fmt.Sprintf("create or replace function quorum.clock() returns bigint language sql as 'select %d'", r.Time().UnixMicro()))
-		exec("update quorum.record set server = quorum.server(), boot = quorum.boot()") // another server counts as data loss
+		exec("update quorum.record set server = quorum.server(), boot = quorum.boot(), home = tableoid") // a copy counts as data loss
 		r.Check(t, s)
 	})
 }

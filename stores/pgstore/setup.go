@@ -24,11 +24,12 @@ const setupLimit = 30 * time.Second
 // belong to such a role, if that role or a superuser calls it.
 //
 // On an existing schema, Setup also succeeds for a user who cannot create anything. Until
-// the schema's owner runs it, locks are then slower, the order of waiters depends on the
-// server's clock, and values are unavailable if their table is missing.
+// the schema's owner runs it, a restored dump is then not detected, locks are slower, the order
+// of waiters depends on the server's clock, and values are unavailable if their table is missing.
 //
 // Setup grants no permissions, except that it copies those of the lock table to a new value
-// table. docs/stores/postgresql.md lists what other users need.
+// table, and lets everyone execute the function that checks a restore.
+// docs/stores/postgresql.md lists what other users need.
 func (s *Store) Setup(ctx context.Context) error {
 	locks, err := s.setup(ctx)
 	if locks {
@@ -61,13 +62,15 @@ func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 	}
 	var version string
 	var values, creates, transfersFast, transfersTicket bool
-	var fast, tickets fastState
-	err = c.row(ctx, query{text: s.sql.readVersion, into: []any{&version, &values, &creates, &fast, &tickets, &transfersFast, &transfersTicket}})
+	var fast, tickets, restoreCheck fastState
+	err = c.row(ctx, query{text: s.sql.readVersion, into: []any{
+		&version, &values, &creates, &fast, &tickets, &restoreCheck, &transfersFast, &transfersTicket,
+	}})
 	if err != nil && !missing(err) {
 		return false, s.setupError(err)
 	}
 	if err != nil || version != s.sql.version {
-		if err := install(s.sql.setup + s.sql.makeFast + s.sql.makeTicket); err != nil {
+		if err := install(s.sql.setup + s.sql.makeFast + s.sql.makeTicket + s.sql.makeRestoreCheck); err != nil {
 			if err = diagnose(ctx, c, err); readOnly(err) {
 				c.discard()
 			}
@@ -75,9 +78,9 @@ func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 		}
 		s.createdTables.Store(version == "")
 		values = true
-		fast, tickets = fastAvailable, fastAvailable
+		fast, tickets, restoreCheck = fastAvailable, fastAvailable, fastAvailable
 	}
-	// installOptional returns the new state of optional functions. Hints reports a failure.
+	// installOptional returns the new state of optional functions. Hints or Advice reports a failure.
 	installOptional := func(script string, state fastState, transfers bool) fastState {
 		if state != fastInstallable && !transfers {
 			return state
@@ -89,6 +92,7 @@ func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 	}
 	s.fast.Store(installOptional(s.sql.makeFast, fast, transfersFast))
 	s.tickets.Store(installOptional(s.sql.makeTicket, tickets, transfersTicket))
+	s.restoreCheck.Store(installOptional(s.sql.makeRestoreCheck, restoreCheck, false))
 	switch {
 	case values:
 		return true, nil
