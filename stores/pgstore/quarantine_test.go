@@ -3,10 +3,8 @@
 package pgstore_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -277,244 +275,23 @@ func TestQuarantineAfterARestartCountsFromServerStart(t *testing.T) {
 	}
 }
 
-// act changes a schema.
-type act func(t testing.TB, p *pgxpool.Pool, schema string)
-
-func statement(text string) act {
-	return func(t testing.TB, p *pgxpool.Pool, schema string) {
-		t.Helper()
-		run(t, p, fmt.Sprintf(text, schema))
-	}
-}
-
-// started fakes the server's start time with an SQL expression.
-func started(at string) act {
-	return func(t testing.TB, p *pgxpool.Pool, schema string) {
-		t.Helper()
-		run(t, p, fmt.Sprintf("create or replace function %s.boot() returns bigint language sql stable as "+
-			"$$ select (extract(epoch from %s) * 1000000)::bigint $$", schema, at))
-		run(t, p, fmt.Sprintf("update %[1]s.record set boot = %[1]s.boot()", schema))
-	}
-}
-
-var (
-	setUpEarlier = statement("update %s.record set base = base - 3600000")
-	startEarlier = started("pg_postmaster_start_time() - interval '1 hour'")
-)
-
-// TestUnusedServerDetection checks when a new schema can prove that no earlier vote is still held.
-func TestUnusedServerDetection(t *testing.T) {
+// An idle server may replace one whose votes are still held.
+func TestIdleServerCannotSkipItsQuarantine(t *testing.T) {
 	t.Parallel()
-	use := func(t testing.TB, p *pgxpool.Pool, schema string) {
-		t.Helper()
-		s := store(t, p, pgstore.Schema(schema))
-		declareNew(t, s)
-		mustAcquire(t, s, newRequest("k", owner()))
+	schema, p := newSchema(), pool(t, shared(t).URL())
+	s, r := store(t, p, pgstore.Schema(schema)), newRequest("k", quorum.Owner{})
+	stopClock(t, p, schema)
+	advance(t, p, schema, time.Hour)
+	step, err := s.ReadStep(t.Context(), r)
+	if err != nil || step.Unused || step.Left != maxTTL {
+		t.Fatalf("ReadStep = %+v, %v; want a full quarantine", step, err)
 	}
-	setup := func(t testing.TB, p *pgxpool.Pool, schema string) { t.Helper(); store(t, p, pgstore.Schema(schema)) }
-	justNow := fmt.Sprintf("to_timestamp(%d)", time.Now().Add(time.Hour).Unix()) // still recent when the parallel subtest runs
-	for name, tc := range map[string]struct {
-		maxTTL time.Duration // a minute if 0
-		acts   []act
-		want   bool
-	}{
-		"set up an hour ago":         {acts: []act{setUpEarlier, startEarlier}, want: true},
-		"uptime below MaxTTL":        {acts: []act{setUpEarlier, startEarlier}, maxTTL: 2 * time.Hour},
-		"just set up":                {acts: []act{startEarlier}},
-		"server just started":        {acts: []act{setUpEarlier, started(justNow)}},
-		"truncated":                  {acts: []act{setUpEarlier, startEarlier, use, statement("truncate %s.lock")}},
-		"record deleted":             {acts: []act{setUpEarlier, startEarlier, use, statement("delete from %s.record")}},
-		"recreated after a drop":     {acts: []act{setUpEarlier, use, statement("drop schema %s cascade"), setup, startEarlier}},
-		"declared to have lost data": {acts: []act{setUpEarlier, startEarlier, use, declareDataLoss}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			schema, p := newSchema(), pool(t, shared(t).URL())
-			s := store(t, p, pgstore.Schema(schema))
-			for _, act := range tc.acts {
-				act(t, p, schema)
-			}
-			r := newRequest("", quorum.Owner{})
-			if tc.maxTTL > 0 {
-				r.MaxTTL = tc.maxTTL
-			}
-			checkUnused(t, s, r, tc.want)
-		})
-	}
+	wantOutcome(t, s.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Alone: true, Unused: true}), quorum.OutcomeQuarantined)
 }
 
 func declareDataLoss(t testing.TB, p *pgxpool.Pool, schema string) {
 	t.Helper()
 	if err := store(t, p, pgstore.Schema(schema)).Raise(t.Context(), newRequest("", quorum.Owner{}), quorum.Raise{Forgotten: true}); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// checkUnused checks Step.Unused, and that only an unused store can leave quarantine early.
-func checkUnused(t *testing.T, s *pgstore.Store, r quorum.Request, want bool) {
-	t.Helper()
-	keyed := r
-	keyed.Key = "k"
-	if state, err := s.Inspect(t.Context(), keyed); err != nil || state.Unused != want || !state.Quarantine {
-		t.Errorf("Inspect = %+v, %v; want Unused = %v", state, err, want)
-	}
-	step, err := s.ReadStep(t.Context(), r)
-	if err != nil || step.Unused != want || step.Quarantine == "" || step.Over || step.Left > r.MaxTTL {
-		t.Fatalf("ReadStep = %+v, %v; want Unused = %v", step, err, want)
-	}
-	o := quorum.Raise{Quarantine: step.Quarantine, Alone: true}
-	wantOutcome(t, s.Raise(t.Context(), r, o), quorum.OutcomeQuarantined)
-	o.Unused = true
-	if err = s.Raise(t.Context(), r, o); !want {
-		wantOutcome(t, err, quorum.OutcomeQuarantined)
-		return
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantOutcome(t, s.Raise(t.Context(), r, o), quorum.OutcomeNotHeld)
-	mustAcquire(t, s, newRequest("k", owner()))
-	if step, err = s.ReadStep(t.Context(), r); err != nil || step.Unused || step.Quarantine != "" {
-		t.Errorf("ReadStep after a vote = %+v, %v; want neither Unused nor a quarantine", step, err)
-	}
-}
-
-// On a server without writes, no vote is newer than the last checkpoint, even if the schema was
-// just created.
-func TestCheckpointProvesIdleServerIsUnused(t *testing.T) {
-	t.Parallel()
-	node := testserver.Postgres(t, testserver.PostgresConfig("autovacuum = off"))
-	admin := pool(t, node.URL())
-	run(t, admin, "create role app login")
-	run(t, admin, "create database locks owner app")
-	run(t, admin, "checkpoint")
-	const checkpoint = "select (extract(epoch from checkpoint_time) * 1000)::bigint from pg_control_checkpoint()"
-	const clock = "select (extract(epoch from clock_timestamp()) * 1000)::bigint"
-	await(t, "a second to pass", func() bool { return one[int64](t, admin, clock) > one[int64](t, admin, checkpoint)+1000 })
-	open := func() (*pgstore.Store, *pgxpool.Pool) {
-		p, err := pgxpool.New(t.Context(), "postgres://app@"+node.Addr+"/locks?sslmode=disable")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(p.Close)
-		return store(t, p), p
-	}
-	const since = "select base from quorum.record"
-	s, p := open()
-	if got, want := one[int64](t, p, since), one[int64](t, admin, checkpoint); got != want {
-		t.Errorf("the record's base = %d, want the checkpoint time %d", got, want)
-	}
-	declareNew(t, s)
-	mustAcquire(t, s, newRequest("k", owner()))
-
-	used := one[int64](t, admin, clock)
-	run(t, p, "drop schema quorum cascade")
-	if _, p = open(); one[int64](t, p, since) < used {
-		t.Error("a schema that replaces a dropped one counts as unused")
-	}
-	run(t, admin, "drop database locks with (force)")
-	run(t, admin, "create database locks owner app")
-	if _, p = open(); one[int64](t, p, since) < used {
-		t.Error("a database that replaces a dropped one counts as unused")
-	}
-}
-
-// A promoted standby or a restored backup may lack votes even if its record shows none.
-func TestCopiedServerIsNotUnused(t *testing.T) {
-	t.Parallel()
-	primary := testserver.Postgres(t, testserver.PostgresConfig("fsync = on", "wal_level = replica", "max_wal_senders = 4"))
-	p := pool(t, primary.URL())
-	store(t, p)
-	setUpEarlier(t, p, "quorum")
-	backup := primary.CopyDisk()
-	await(t, "the server to respond", func() bool { return p.Ping(t.Context()) == nil })
-	startEarlier(t, p, "quorum")
-	standby := testserver.Postgres(t, testserver.StandbyOf(primary), testserver.PostgresConfig("fsync = on"))
-	standby.Promote()
-	checkUnused(t, store(t, pool(t, standby.URL())), newRequest("", quorum.Owner{}), false)
-	primary.RestartFrom(backup)
-	checkUnused(t, store(t, pool(t, primary.URL())), newRequest("", quorum.Owner{}), false)
-}
-
-// Three provably unused servers grant a lock immediately. An unused server that replaces a member
-// is quarantined, because that member has voted.
-func TestUnusedServersVoteImmediately(t *testing.T) {
-	t.Parallel()
-	var stores []quorum.Store
-	var addrs []string
-	for i := range 3 {
-		node := testserver.Postgres(t)
-		addrs = append(addrs, node.Addr)
-		p := pool(t, node.URL())
-		for _, schema := range []string{"quorum", "spare"} {
-			s, err := pgstore.New(fmt.Sprint("node", i), p, pgstore.Schema(schema))
-			if err == nil {
-				err = s.Setup(t.Context())
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			setUpEarlier(t, p, schema)
-			startEarlier(t, p, schema)
-			stores = append(stores, s)
-		}
-	}
-	var quarantined chan string // receives the stores that must remain in quarantine
-	lock := func(members ...quorum.Store) {
-		t.Helper()
-		set, err := quorum.Combine(quorum.Consensus(), members...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		found := make(chan string, 100)
-		quarantined = found
-		l, err := quorum.New(set, quorum.Observe(func(e quorum.Event) {
-			if e.Kind == quorum.EventQuarantine {
-				found <- e.Store
-			}
-		}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = l.Close(context.WithoutCancel(t.Context())) })
-		lease, err := l.Acquire(t.Context(), "k", quorum.Wait(30*time.Second)) // half a MaxTTL
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := lease.Release(t.Context()); err != nil {
-			t.Error(err)
-		}
-	}
-	lock(stores[0], stores[2], stores[4])
-	lock(stores[0], stores[2], stores[5])
-	select {
-	case name := <-quarantined:
-		if name != "node2" {
-			t.Errorf("%s is quarantined, want node2", name)
-		}
-	case <-time.After(30 * time.Second):
-		t.Error("an unused server that replaced an active member was not quarantined")
-	}
-
-	// With a single store, only a client that knew the old server can detect the replacement.
-	config, err := pgxpool.ParseConfig("postgres://postgres@" + addrs[0] + "/postgres?sslmode=disable")
-	if err != nil {
-		t.Fatal(err)
-	}
-	config.ConnConfig.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, addrs[0])
-	}
-	p, err := pgxpool.NewWithConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.Close)
-	running := store(t, p, pgstore.Schema("spare"))
-	for _, want := range []bool{true, false} {
-		if step, err := running.ReadStep(t.Context(), newRequest("", quorum.Owner{})); err != nil || step.Unused != want {
-			t.Errorf("ReadStep on %s = %+v, %v; want Unused = %v", addrs[0], step, err, want)
-		}
-		addrs = addrs[1:]
-		p.Reset()
 	}
 }

@@ -12,13 +12,6 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// unusedAfter returns how long, in µs, a server must have run without granting a vote to prove
-// that none is still held. The extra minute covers calls in flight and clock adjustments after the
-// server's start.
-func unusedAfter(r *quorum.Request) int64 {
-	return request.Micros(r.MaxTTL) + time.Minute.Microseconds()
-}
-
 // ReadStep implements [quorum.HighWater].
 func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
 	if err := s.checkRecord(&r); err != nil {
@@ -29,8 +22,8 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 	var step quorum.Step
 	var ends, now int64
 	err := s.call(ctx, &r, s.sql.readStep,
-		[]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn, unusedAfter(&r)},
-		[]any{&a.word, &a.reason, &step.Step, &step.Base, &ends, &step.Over, &a.left, &a.server, &a.generation, &a.lsn, &step.Unused, &now})
+		[]any{int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn},
+		[]any{&a.word, &a.reason, &step.Step, &step.Base, &ends, &step.Over, &a.left, &a.server, &a.generation, &a.lsn, &now})
 	if err != nil {
 		return quorum.Step{}, s.member.Wrap(request.ReadStep, "", err)
 	}
@@ -39,7 +32,6 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 		return quorum.Step{}, s.rejection(request.ReadStep, &r, &a)
 	}
 	s.readDurability(ctx, &r)
-	step.Unused = step.Unused && !s.seen.Load().successor
 	step.Left, step.Server = time.Duration(a.left)*time.Microsecond, a.server
 	step.Clock = model.Time(now).Token()
 	if step.Over {
@@ -82,7 +74,7 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	case !ok:
 		return s.member.Unsent(fmt.Errorf("%w: %q is not a quarantine ID of this store", quorum.ErrInvalidOption, o.Quarantine))
 	}
-	how, early := "quorum", false
+	how := "quorum"
 	switch {
 	case o.Forgotten:
 		how = "forgotten"
@@ -91,18 +83,11 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	case o.Alone:
 		how = "alone"
 	}
-	if o.Unused { // anything that invalidates the proof from now on starts a new quarantine
-		step, err := s.ReadStep(ctx, r)
-		if err != nil {
-			return err
-		}
-		early = step.Unused && step.Quarantine == o.Quarantine
-	}
 	seen := s.seen.Load()
 	a := reply{clean: true}
 	err := s.call(ctx, &r, s.sql.raise, []any{
 		server, generation, ends, o.Step, how,
-		int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn, early, o.Ceiling,
+		int64(r.Set), request.Micros(r.MaxTTL), lockTimeout(r.Limit), seen.server, seen.generation, seen.lsn, o.Ceiling,
 	}, []any{&a.word, &a.reason, &a.left, &a.server, &a.generation, &a.lsn})
 	if err != nil {
 		return s.member.Wrap(request.Raise, "", err)
@@ -141,8 +126,6 @@ type position struct {
 	generation int64  // the number of data losses in the server's record
 	lsn        string // in PostgreSQL's notation
 	number     uint64 // lsn, for comparisons
-
-	successor bool // this client knew another server before, whose votes may still be held
 }
 
 // reached reports whether p is at or after a position of the same server. Log positions are
@@ -166,9 +149,8 @@ func (s *Store) noteSeen(server string, generation int64, lsn string) {
 		if old.server == server && old.reached(generation, number) {
 			return
 		}
-		replaced := old.server != "" && old.server != server
-		if s.seen.CompareAndSwap(old, &position{server, generation, lsn, number, old.successor || replaced}) {
-			if replaced {
+		if s.seen.CompareAndSwap(old, &position{server, generation, lsn, number}) {
+			if replaced := old.server != "" && old.server != server; replaced {
 				s.db.reset()
 				s.listener.follow("")
 			}
