@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"io/fs"
 	"maps"
 	"net"
 	"strings"
@@ -14,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -371,6 +374,29 @@ func TestWatchDoesNotOccupyTheOnlyConnection(t *testing.T) {
 	}
 	watch(t, s, "k")
 	mustAcquire(t, s, newRequest("k", owner()))
+}
+
+// The application handles notifications itself, so the store could not receive any on its connections.
+func TestWatchNeverTakesAConnectionOfTheApplication(t *testing.T) {
+	t.Parallel()
+	_, schema, p := fresh(t)
+	config := pool(t, limitedUser(t, p, schema)).Config().ConnConfig
+	config.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
+	db := stdlib.OpenDB(*config)
+	defer db.Close()
+	s, err := pgstore.NewDB("a", db, pgstore.Schema(schema))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	run(t, p, "alter role "+schema+" nologin")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if err := s.Watch(ctx, r, func(quorum.Wake) { cancel() }); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("Watch = %v, want the rejection of its login", err)
+	}
+	mustRelease(t, s, r)
 }
 
 // TestCloseDoesNotWaitForAServerThatHangs closes a store during a call.

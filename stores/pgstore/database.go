@@ -20,8 +20,6 @@ type database interface {
 	conn(ctx context.Context) (conn, error)
 	// dial returns a new connection outside the pool, and a function that closes it.
 	dial(ctx context.Context) (*pgx.Conn, func(), error)
-	// listener is like dial, but may take the connection from the pool.
-	listener(ctx context.Context) (*pgx.Conn, func(), error)
 	// stats counts the open connections.
 	stats() (idle, busy int)
 	// exhausted reports whether every connection that the pool allows is in use.
@@ -205,8 +203,6 @@ func (p *pgxPool) dial(ctx context.Context) (*pgx.Conn, func(), error) {
 	return dial(ctx, config.ConnConfig)
 }
 
-func (p *pgxPool) listener(ctx context.Context) (*pgx.Conn, func(), error) { return p.dial(ctx) }
-
 func (p *pgxPool) stats() (idle, busy int) {
 	stat := p.pool.Stat()
 	return int(stat.IdleConns()), int(stat.AcquiredConns())
@@ -256,49 +252,26 @@ type sqlDB struct {
 	overflow *overflow
 }
 
-// borrow takes a connection from the pool, and also returns the underlying pgx connection.
-func (d sqlDB) borrow(ctx context.Context) (conn, *pgx.Conn, error) {
+// dial copies the settings of a connection from the pool, because database/sql does not expose its DSN.
+func (d sqlDB) dial(ctx context.Context) (*pgx.Conn, func(), error) {
 	c, err := d.db.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	var underlying *pgx.Conn
+	var config *pgx.ConnConfig
 	err = c.Raw(func(raw any) error {
 		std, ok := raw.(*stdlib.Conn)
 		if !ok {
 			return errors.ErrUnsupported
 		}
-		underlying = std.Conn()
+		config = std.Conn().Config()
 		return nil
 	})
-	if err != nil {
-		_ = c.Close()
-		return nil, nil, err
-	}
-	return sqlConn{c, d.pgx}, underlying, nil
-}
-
-func (d sqlDB) dial(ctx context.Context) (*pgx.Conn, func(), error) {
-	c, underlying, err := d.borrow(ctx)
+	_ = c.Close()
 	if err != nil {
 		return nil, nil, err
 	}
-	config := underlying.Config()
-	c.done()
 	return dial(ctx, config)
-}
-
-// listener falls back to a connection from the pool if dial fails, for example because the
-// password was short-lived.
-func (d sqlDB) listener(ctx context.Context) (*pgx.Conn, func(), error) {
-	if own, end, err := d.dial(ctx); err == nil {
-		return own, end, nil
-	}
-	c, underlying, err := d.borrow(ctx)
-	return underlying, func() {
-		c.discard() // the session is still listening
-		c.done()
-	}, err
 }
 
 func (d sqlDB) stats() (idle, busy int) {

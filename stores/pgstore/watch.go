@@ -362,7 +362,7 @@ func (s *Store) connectListener(ctx context.Context, await proxyWait) (c *pgx.Co
 	if s.direct != nil {
 		c, end, err = dial(ctx, s.direct())
 	} else {
-		c, end, err = s.db.listener(ctx)
+		c, end, err = s.db.dial(ctx)
 	}
 	if err != nil {
 		return nil, "", nil, err
