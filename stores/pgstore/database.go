@@ -42,13 +42,22 @@ type conn interface {
 
 // dial opens a connection outside any pool.
 func dial(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, func(), error) {
-	config = config.Copy()
-	config.OnNotification = nil // it would deliver notifications to another connection
-	c, err := pgx.ConnectConfig(ctx, config)
+	c, err := connectWithoutHandler(ctx, config.Copy())
 	if err != nil {
 		return nil, nil, err
 	}
 	return c, func() { closeWithTimeout(c) }, nil
+}
+
+// connectWithoutHandler removes the notification handler from config, and connects. That handler would deliver
+// notifications to the application or to another connection.
+func connectWithoutHandler(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
+	if options := config.Connect2Options; options != nil { // ConnectConfig panics on such a configuration
+		options.OnNotification = nil
+		return pgx.Connect2(ctx, config.ConnString(), *options)
+	}
+	config.OnNotification = nil
+	return pgx.ConnectConfig(ctx, config)
 }
 
 // session is the store's state in a pgx connection.

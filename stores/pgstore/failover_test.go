@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
 	"github.com/quorumlock/quorum/internal/testserver"
@@ -22,6 +26,25 @@ func clientKinds() map[string]func(t *testing.T, addr string) quorum.Store {
 	kinds := map[string]func(t *testing.T, addr string) quorum.Store{
 		"DSN": func(t *testing.T, addr string) quorum.Store {
 			return acceptance.MustOpen(t, pgstore.Opener(), urlOf(addr)+"&name=a")
+		},
+		"pgxpool.New2": func(t *testing.T, addr string) quorum.Store {
+			p, err := pgxpool.New2(t.Context(), urlOf(addr)+"&pool_max_conns=4", pgxpool.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(p.Close)
+			return withoutSetup(t, p, "quorum")
+		},
+		"stdlib.OpenDB2": func(t *testing.T, addr string) quorum.Store {
+			var options stdlib.Options2
+			options.Connection.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
+			db := stdlib.OpenDB2(urlOf(addr), options)
+			t.Cleanup(func() { _ = db.Close() })
+			s, err := pgstore.NewDB("a", db)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return s
 		},
 	}
 	for name, open := range handles {
