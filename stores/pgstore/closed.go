@@ -19,8 +19,7 @@ import (
 // errClosed means that a statement was not sent, and that the pool will not reuse its connection.
 var errClosed = errors.New("the connection was closed")
 
-// maxClosed limits the closed connections that one call skips. The number of idle connections would be too
-// low for a *sql.DB that draws on a pgx pool, because it reports none.
+// maxClosed limits the closed connections that one call skips.
 const maxClosed = 100
 
 // skipClosed calls try, which takes a connection from the pool, until that connection is open.

@@ -28,18 +28,6 @@ func TestClosedConnectionCostsNoCall(t *testing.T) {
 	for kind, open := range map[string]func(t *testing.T, url, schema string, n int) (*pgstore.Store, error){
 		"pgx pool": handles["pgx pool"],
 		"sql.DB":   handles["sql.DB"],
-		"sql.DB on a pgx pool": func(t *testing.T, url, schema string, n int) (*pgstore.Store, error) {
-			db := stdlib.OpenDBFromPool(pool(t, url))
-			t.Cleanup(func() { _ = db.Close() })
-			for range n {
-				c, err := db.Conn(t.Context())
-				if err != nil {
-					return nil, err
-				}
-				defer c.Close()
-			}
-			return pgstore.NewDB("a", db, pgstore.Schema(schema))
-		},
 		"DSN": func(t *testing.T, url, schema string, _ int) (*pgstore.Store, error) {
 			return acceptance.MustOpen(t, pgstore.Opener(), url+"&schema="+schema).(*pgstore.Store), nil
 		},

@@ -259,6 +259,7 @@ type sqlDB struct {
 	pgx bool // the driver is pgx's
 
 	overflow *overflow
+	checked  *atomic.Bool // it does not appear to draw on a pgx pool
 }
 
 // dial copies the settings of a connection from the pool, because database/sql does not expose its DSN.

@@ -62,7 +62,7 @@ func (d sqlDB) conn(ctx context.Context) (conn, error) {
 }
 
 func (d sqlDB) connFromPool(ctx context.Context) (conn, error) {
-	c, err := d.request(ctx)
+	c, err := d.checkedRequest(ctx)
 	if err != nil {
 		return nil, err
 	}

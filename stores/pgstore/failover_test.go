@@ -4,6 +4,7 @@ package pgstore_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -159,5 +160,26 @@ func acquireSoon(t *testing.T, s quorum.Store) {
 	defer cancel()
 	if _, err := s.Acquire(ctx, newRequest(t.Name(), owner())); err != nil {
 		t.Error(err)
+	}
+}
+
+// Such a *sql.DB cannot close its connections to an old primary.
+func TestDBOnAPgxPoolIsRejected(t *testing.T) {
+	t.Parallel()
+	schema, p := newSchema(), pool(t, shared(t).URL())
+	db := stdlib.OpenDBFromPool(p)
+	defer db.Close()
+	s, err := pgstore.NewDB("a", db, pgstore.Schema(schema))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, acquired := acceptance.Locker(t, s).Acquire(t.Context(), "k")
+	for _, err := range []error{acquired, s.Setup(t.Context())} {
+		if !errors.Is(err, quorum.ErrUnsupported) || !strings.Contains(err.Error(), "pgstore.New") {
+			t.Errorf("got %v, want ErrUnsupported with the advice to pass the pool", err)
+		}
+	}
+	if err := db.PingContext(t.Context()); err != nil {
+		t.Errorf("the application can no longer use its *sql.DB: %v", err)
 	}
 }

@@ -1,0 +1,56 @@
+package pgstore
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/quorumlock/quorum"
+)
+
+// This file rejects a *sql.DB that draws on a pgx pool. It only returns connections to that pool instead of closing
+// them, so the store would keep renewing its locks on the old primary after a failover.
+
+var errPoolBacked = fmt.Errorf("%w: a *sql.DB from stdlib.OpenDBFromPool or GetPoolConnector cannot follow a failover; "+
+	"pass its pgx pool to pgstore.New instead", quorum.ErrUnsupported)
+
+// wrapperKey names the first [stdlib.Conn] that was seen to wrap a pgx connection, in that connection's custom data.
+const wrapperKey = sessionKey + ".wrapper"
+
+// checkedRequest is like request, but fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
+// reused, so the first call takes one twice. Otherwise the store could grant a lock and then refuse to renew it.
+func (d sqlDB) checkedRequest(ctx context.Context) (*sql.Conn, error) {
+	for confirmed := d.checked.Load(); ; confirmed = true {
+		c, err := d.request(ctx)
+		if err != nil {
+			return nil, err
+		}
+		err = c.Raw(claimWrapper)
+		if err == nil && confirmed {
+			d.checked.Store(true)
+			return c, nil
+		}
+		_ = c.Close()
+		if err != nil {
+			d.checked.Store(false)
+			return nil, err
+		}
+	}
+}
+
+// claimWrapper records that a driver connection owns its pgx connection, and fails if another one did before. Only a
+// pgx pool lets a connection outlive its wrapper.
+func claimWrapper(raw any) error {
+	std, ok := raw.(*stdlib.Conn)
+	if !ok {
+		return nil
+	}
+	data := std.Conn().PgConn().CustomData()
+	if first, seen := data[wrapperKey]; seen && first != std {
+		return errPoolBacked
+	}
+	data[wrapperKey] = std
+	return nil
+}
