@@ -48,7 +48,7 @@ const (
 			else 'granted' end as word
 		from SCHEMA.record r), `
 	replySQL = `select coalesce(r.word, 'again'), coalesce(r.serves, ''), coalesce(r.server, ''), coalesce(r.life, 0), coalesce(r.seen, ''),
-		coalesce((select text from put), (select v.text from SCHEMA.value v where v.name = $6::bytea), ''),
+		encode(coalesce((select text from put), (select v.text from SCHEMA.value v where v.name = $6::bytea)), 'hex'),
 		coalesce(r.ends = 0 and r.base = (select v.base from SCHEMA.value v where v.name = ''), false)
 		from (select 1) one left join r on true`
 )
@@ -95,7 +95,7 @@ func (s *Store) useValues(ctx context.Context, r *quorum.Request, query string, 
 	for range maxTries {
 		seen := s.seen.Load()
 		all := append([]any{lockTimeout(r.Limit), int64(r.Set), seen.server, seen.generation, seen.lsn}, args...)
-		a, found := reply{clean: true}, []byte(nil)
+		a, found := reply{clean: true}, hexBytes(nil)
 		err := s.call(ctx, r, query, all, []any{&a.word, &a.reason, &a.server, &a.generation, &a.lsn, &found, &complete})
 		if err != nil {
 			return "", false, s.member.Wrap(request.Value, r.Key, err)

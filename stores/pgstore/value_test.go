@@ -154,3 +154,26 @@ func TestSchemaWithoutValueTable(t *testing.T) {
 		t.Errorf("SwapValue on a new table = %q, complete = %v; want x and incomplete", now, complete)
 	}
 }
+
+func TestBytesDoNotDependOnTheOutputFormat(t *testing.T) {
+	t.Parallel()
+	const text = `\x41 é`
+	for name, open := range handles {
+		_, schema, _ := fresh(t)
+		s, err := open(t, shared(t).URL()+"&bytea_output=escape", schema, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		holder, reader := newRequest("k", owner()), newRequest("k", owner())
+		holder.Label, reader.Mode = text, quorum.ModeShared
+		holder.MaxTTL *= 2 // updates the record, which also returns the key at which cleanup continues
+		mustAcquire(t, s, holder)
+		_, err = s.Acquire(t.Context(), reader)
+		if rejected, ok := errors.AsType[*quorum.RefusedError](err); !ok || rejected.Label != text {
+			t.Errorf("%s: Acquire = %v, want a rejection with the label %q", name, err, text)
+		}
+		if now, _ := swap(t, s, holder, "", text); now != text {
+			t.Errorf("%s: value = %q, want %q", name, now, text)
+		}
+	}
+}
