@@ -29,17 +29,29 @@ func keepCertificate(c *pgconn.Config, query url.Values) {
 
 // certificateFile returns the file that pgx uses for a parameter, or "" if that is not known.
 func certificateFile(query url.Values, parameter, variable, defaultName string) string {
-	switch {
-	case query.Has(parameter):
-		return query.Get(parameter)
-	case query.Has("service"), os.Getenv("PGSERVICE") != "": // a service overrides the remaining sources
-		return ""
-	case os.Getenv(variable) != "":
-		return os.Getenv(variable)
+	if file, ok := setting(query, parameter, variable); ok {
+		return file
 	}
 	home, err := os.UserHomeDir()
 	if err != nil || runtime.GOOS == "windows" { // pgx uses another directory there
 		return ""
 	}
 	return filepath.Join(home, ".postgresql", defaultName)
+}
+
+// impliedSSLMode returns the sslmode that the configured certificates imply, or "" if there are none or the user has
+// chosen a mode. The default of pgx would verify nothing, and fall back to plaintext.
+func impliedSSLMode(query url.Values) string {
+	mode, _ := setting(query, "sslmode", "PGSSLMODE")
+	authority, _ := setting(query, "sslrootcert", "PGSSLROOTCERT")
+	client, _ := setting(query, "sslcert", "PGSSLCERT")
+	switch {
+	case mode != "", query.Get("ssl") == "true": // the latter means sslmode=require
+		return ""
+	case authority != "":
+		return "verify-full"
+	case client != "":
+		return "require"
+	}
+	return ""
 }

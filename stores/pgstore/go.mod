@@ -3,6 +3,7 @@ module github.com/quorumlock/quorum/stores/pgstore
 go 1.27.0
 
 require (
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
 	golang.org/x/sync v0.25.0
@@ -10,7 +11,6 @@ require (
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
-	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	golang.org/x/text v0.41.0 // indirect
 )

@@ -35,7 +35,8 @@ import (
 //   - listen: another host:port for notifications; see [ListenOn]
 //
 // Other libpq parameters are ignored where that is harmless, and rejected otherwise. With
-// several hosts, target_session_attrs defaults to read-write. The default sslmode, prefer,
+// several hosts, target_session_attrs defaults to read-write. sslmode defaults to
+// verify-full with sslrootcert, and to require with only sslcert. Otherwise its default, prefer,
 // can be downgraded to plaintext; use sslmode=verify-full on an untrusted network.
 //
 // Credentials can be rotated while locks are held. The store keeps a connection open for
@@ -167,6 +168,9 @@ func parseConfig(dsn url.URL) (*pgxpool.Config, error) {
 	}
 	if dsn.Host == "" && query.Get("host") == "" {
 		query.Set("host", query.Get("hostaddr"))
+	}
+	if mode := impliedSSLMode(query); mode != "" {
+		query.Set("sslmode", mode)
 	}
 	dsn.RawQuery = strings.ReplaceAll(query.Encode(), "+", "%20") // like libpq, pgx reads + literally
 	config, err := pgxpool.ParseConfig(dsn.String())
