@@ -19,7 +19,7 @@ type failingListener struct {
 	err error
 }
 
-func (f failingListener) listener(context.Context) (*pgx.Conn, func(), error) { return nil, nil, f.err }
+func (f failingListener) dial(context.Context) (*pgx.Conn, func(), error) { return nil, nil, f.err }
 
 func TestOnlyARepeatedLossOfNotificationsPostponesTheNextWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
