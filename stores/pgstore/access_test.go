@@ -38,6 +38,18 @@ func TestMutualTLS(t *testing.T) {
 			strings.Replace(dsn, node.Addr, shared(t).Addr, 1) + files(c.CA, c.Client): "the server does not speak TLS on this port",
 		},
 	}.Run(t)
+	t.Run("an implied sslmode is explained", func(t *testing.T) {
+		host, _, _ := strings.Cut(node.Addr, ":")
+		for rejected, want := range map[string]string{
+			urlOf(shared(t).Addr): "sslmode=disable",
+			urlOf(strings.Replace(node.Addr, host, "other.test", 1)) + "&hostaddr=" + host: "sslmode=verify-ca",
+		} {
+			s := acceptance.MustOpen(t, pgstore.Opener(), strings.Replace(rejected, "sslmode=disable", "sslrootcert="+c.CA, 1))
+			if err := s.(*pgstore.Store).Setup(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("Setup = %v, want an error that mentions %s", err, want)
+			}
+		}
+	})
 	t.Run("the key is missing during a rotation", func(t *testing.T) {
 		link := filepath.Join(t.TempDir(), "key")
 		if err := os.Symlink(c.Client.Key, link); err != nil {
