@@ -4,10 +4,15 @@ package pgstore_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
@@ -22,6 +27,25 @@ func clientKinds() map[string]func(t *testing.T, addr string) quorum.Store {
 	kinds := map[string]func(t *testing.T, addr string) quorum.Store{
 		"DSN": func(t *testing.T, addr string) quorum.Store {
 			return acceptance.MustOpen(t, pgstore.Opener(), urlOf(addr)+"&name=a")
+		},
+		"pgxpool.New2": func(t *testing.T, addr string) quorum.Store {
+			p, err := pgxpool.New2(t.Context(), urlOf(addr)+"&pool_max_conns=4", pgxpool.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(p.Close)
+			return withoutSetup(t, p, "quorum")
+		},
+		"stdlib.OpenDB2": func(t *testing.T, addr string) quorum.Store {
+			var options stdlib.Options2
+			options.Connection.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {}
+			db := stdlib.OpenDB2(urlOf(addr), options)
+			t.Cleanup(func() { _ = db.Close() })
+			s, err := pgstore.NewDB("a", db)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return s
 		},
 	}
 	for name, open := range handles {
@@ -136,5 +160,26 @@ func acquireSoon(t *testing.T, s quorum.Store) {
 	defer cancel()
 	if _, err := s.Acquire(ctx, newRequest(t.Name(), owner())); err != nil {
 		t.Error(err)
+	}
+}
+
+// Such a *sql.DB cannot close its connections to an old primary.
+func TestDBOnAPgxPoolIsRejected(t *testing.T) {
+	t.Parallel()
+	schema, p := newSchema(), pool(t, shared(t).URL())
+	db := stdlib.OpenDBFromPool(p)
+	defer db.Close()
+	s, err := pgstore.NewDB("a", db, pgstore.Schema(schema))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, acquired := acceptance.Locker(t, s).Acquire(t.Context(), "k")
+	for _, err := range []error{acquired, s.Setup(t.Context())} {
+		if !errors.Is(err, quorum.ErrUnsupported) || !strings.Contains(err.Error(), "pgstore.New") {
+			t.Errorf("got %v, want ErrUnsupported with the advice to pass the pool", err)
+		}
+	}
+	if err := db.PingContext(t.Context()); err != nil {
+		t.Errorf("the application can no longer use its *sql.DB: %v", err)
 	}
 }
