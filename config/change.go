@@ -63,6 +63,7 @@ func (s *Settings) addSystemChange(c systemChange) {
 		s.storesErr = fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, c.err)
 	case len(c.stores) > 0:
 		s.newStores, s.from["new_stores"] = c.stores, path
+		s.sources["new_stores"] = machinestores.Source{Path: path}
 	}
 }
 
@@ -72,15 +73,18 @@ func (s *Settings) Next() *Settings {
 		return nil
 	}
 	next := *s
-	next.from = maps.Clone(s.from)
+	next.from, next.sources = maps.Clone(s.from), maps.Clone(s.sources)
 	if len(s.newStores) > 0 {
 		next.stores, next.from["stores"] = s.newStores, s.from["new_stores"]
+		next.sources["stores"] = s.sources["new_stores"]
 	}
 	if s.newStrategy != nil {
 		next.strategy, next.from["strategy"] = s.newStrategy, s.from["new_strategy"]
+		next.sources["strategy"] = s.sources["new_strategy"]
 	}
 	if s.newMaxTTL != 0 {
 		next.maxTTL, next.from["max_ttl"] = s.newMaxTTL, s.from["new_max_ttl"]
+		next.sources["max_ttl"] = s.sources["new_max_ttl"]
 	}
 	for field := range newSetFields {
 		next.unset(field)

@@ -127,7 +127,9 @@ func (f *file) resources() (map[string]*Settings, error) {
 		if other := all[name].from[field]; other != "" {
 			return fmt.Errorf("%w: %s: resource %q: %s is also set in %s", quorum.ErrInvalidOption, place, name, field, other)
 		}
-		return all[name].assign(field, v, place, fmt.Sprintf("%s: resource %q: %s", place, name, field))
+		err := all[name].assign(field, v, place, fmt.Sprintf("%s: resource %q: %s", place, name, field))
+		all[name].sources[field] = machinestores.Source{Path: f.path, Resource: name}
+		return err
 	}
 	for _, name := range sortedKeys(f.values) {
 		value, place := f.values[name], f.place(name, "")
@@ -193,7 +195,7 @@ func (f *file) topLevelField(name string) string {
 
 // applyEnvironment sets fields from variables and returns the unrecognized variables.
 func applyEnvironment(all map[string]*Settings, environ []string) (unread []string, err error) {
-	nested := enclosingRunStores(environ) != nil
+	nested := isNested(environ)
 	named := map[string][]string{} // the fields that variables set, by resource
 	for _, entry := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(entry, "=")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
 // Settings holds the effective settings of one resource.
@@ -33,6 +34,8 @@ type Settings struct {
 
 	from map[string]string // the source of each setting that is not a default
 
+	sources map[string]machinestores.Source // the file of each setting that comes from one
+
 	suspicion string   // the warning about the name of this resource, if any
 	warnings  []string // the suspicions about all resources, shared among them
 }
@@ -51,6 +54,7 @@ func newSettings() *Settings {
 		driftRate:    core.DefaultDriftRate,
 		driftFixed:   core.DefaultDriftFixed(runtime.GOOS),
 		from:         map[string]string{},
+		sources:      map[string]machinestores.Source{},
 	}
 }
 
@@ -108,6 +112,9 @@ func fieldNamed(text string) string {
 // stores is kept in storesErr, because it matters only if those stores are used.
 func (s *Settings) assign(field string, v any, from, about string) error {
 	err, _ := v.(error)
+	if v == machinestores.Withheld && (field == "stores" || field == "new_stores") {
+		err = errWithheld
+	}
 	if newSetFields[field] && isEmpty(v) { // no membership change is in progress
 		s.unset(field)
 		return nil
@@ -119,6 +126,7 @@ func (s *Settings) assign(field string, v any, from, about string) error {
 		err = fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, about, err)
 	}
 	s.from[field] = from
+	delete(s.sources, field)
 	if field == "stores" {
 		s.storesErr = err
 		return nil
@@ -152,6 +160,12 @@ func (s *Settings) Stores() ([]string, error) { return slices.Clone(s.stores), s
 // From returns the source of a setting. See [Setting].
 func (s *Settings) From(name string) string { return s.from[name] }
 
+// File returns the file that a setting comes from, and the resource in it that defines the setting. path
+// is empty if the setting does not come from a file, and resource is empty if the file only lists stores.
+func (s *Settings) File(name string) (path, resource string) {
+	return s.sources[name].Path, s.sources[name].Resource
+}
+
 // Strategy returns the strategy for the stores.
 func (s *Settings) Strategy() quorum.Strategy { return s.strategy }
 
@@ -161,7 +175,7 @@ func (s *Settings) MaxTTL() time.Duration { return s.maxTTL }
 // Options returns the options for [quorum.New], ignoring the settings named in except.
 func (s *Settings) Options(except ...string) []quorum.Option {
 	some := *s
-	some.from = maps.Clone(s.from)
+	some.from, some.sources = maps.Clone(s.from), maps.Clone(s.sources)
 	for _, name := range except {
 		some.unset(name)
 	}
@@ -174,6 +188,7 @@ func (s *Settings) unset(field string) { s.copy(field, newSettings()) }
 // copy copies a field and its source from other.
 func (s *Settings) copy(field string, other *Settings) {
 	reflect.ValueOf(fields[field](s)).Elem().Set(reflect.ValueOf(fields[field](other)).Elem())
+	s.sources[field] = other.sources[field]
 	delete(s.from, field)
 	if other.from[field] != "" {
 		s.from[field] = other.from[field]

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -75,7 +74,7 @@ func systemStores(environ []string, pathGiven bool) *Settings {
 		return s
 	}
 	s.stores = found
-	s.from["stores"] = machinestores.File
+	s.from["stores"], s.sources["stores"] = machinestores.File, machinestores.Source{Path: machinestores.File}
 	s.addSystemChange(change)
 	return s
 }
@@ -101,37 +100,3 @@ func variable(environ []string, name string) (value string, found bool) {
 
 // storeSetFields are the settings in which all clients of a set of stores must agree.
 var storeSetFields = []string{"stores", "strategy", "max_ttl", "new_stores", "new_strategy", "new_max_ttl"}
-
-// enclosingRunStores returns the stores of an enclosing `quorum run`, or nil. They are inherited rather
-// than configured, so they do not override the program's own file. In addition to locks,
-// QUORUM_HELD may contain an entry such as "set:max_ttl=2m0s&strategy=unanimous".
-func enclosingRunStores(environ []string) *Settings {
-	held, nested := variable(environ, heldVariable)
-	stores, named := variable(environ, storesVariable)
-	if !nested || !named {
-		return nil
-	}
-	s := newSettings()
-	_ = s.assign("stores", stores, storesVariable, storesVariable) // an error is kept in storesErr
-	for entry := range strings.FieldsSeq(held) {
-		if query, ok := strings.CutPrefix(entry, "set:"); ok {
-			s.assignFromHeld(query)
-		}
-	}
-	return s
-}
-
-// assignFromHeld assigns the storeSetFields in a URL query from QUORUM_HELD. It ignores a malformed
-// query, and adds invalid values to storesErr.
-func (s *Settings) assignFromHeld(query string) {
-	values, err := url.ParseQuery(query)
-	if err != nil {
-		return
-	}
-	for _, field := range storeSetFields {
-		if values.Has(field) {
-			err := s.assign(field, values.Get(field), heldVariable, heldVariable)
-			s.storesErr = errors.Join(s.storesErr, err)
-		}
-	}
-}

@@ -74,7 +74,8 @@ COMMAND receives these environment variables:
   QUORUM_VALID_UNTIL   the lease's initial expiry time, in Unix milliseconds
   QUORUM_SLOT          the slot number, with --slots
   QUORUM_TICK          the tick, with --once
-  QUORUM_STORES        the stores, for nested invocations of quorum
+  QUORUM_STORES        the stores, or "withheld" if they have a password from a file;
+                       a nested invocation of quorum reads that file itself
 
 ` + exit.Help,
 		Example: `  quorum run nightly-report -- ./report.sh

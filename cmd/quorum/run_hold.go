@@ -8,11 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/url"
 	"os"
-	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,7 +17,6 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
@@ -99,7 +94,7 @@ func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileW
 	if err != nil {
 		return nil, nil, err
 	}
-	s.log = log
+	s.log, s.sources = log, r.stores.Sources(r.stores.next)
 	watcher, err := r.watchFiles(ctx, s)
 	if err != nil {
 		s.close(ctx)
@@ -305,72 +300,4 @@ func keysOf(held lock) (keys []string) {
 		keys = append(keys, lease.Key())
 	}
 	return keys
-}
-
-// Environment variables that describe the lock to the child process.
-const (
-	keyVariable        = "QUORUM_KEY"
-	tokenVariable      = "QUORUM_TOKEN"
-	validUntilVariable = "QUORUM_VALID_UNTIL"
-	slotVariable       = "QUORUM_SLOT"
-	tickVariable       = "QUORUM_TICK"
-	// heldVariable lists all locks under which the child process runs, for acquireChecked. It also
-	// carries the settings that accompany QUORUM_STORES, for package config.
-	heldVariable = "QUORUM_HELD"
-	setPrefix    = "set:"
-)
-
-var lockVariables = []string{keyVariable, tokenVariable, validUntilVariable, slotVariable, tickVariable, heldVariable}
-
-// commandEnvironment returns the inherited environment plus the configured stores and the lock
-// variables. The expiry time in it is a lower bound, since renewals only extend it.
-func commandEnvironment(inherited []string, s *session, held lock, mode string, now time.Time) []string {
-	drop := slices.Clone(lockVariables)
-	if s.set.Named { // heldVariable has the new set, if there is one
-		drop = append(drop, storeset.Variable, "QUORUM_NEW_STORES", "QUORUM_NEW_MAX_TTL", "QUORUM_NEW_STRATEGY")
-	}
-	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains(drop, name)
-	})
-	if s.set.Named {
-		env = append(env, storeset.Variable+"="+strings.Join(s.set.DSNs, " "))
-	}
-	if slot, ok := held.(*quorum.Slot); ok {
-		env = append(env, slotVariable+"="+strconv.Itoa(slot.Number()))
-	}
-	if once, ok := held.(*onceLock); ok {
-		env = append(env, tickVariable+"="+once.tick)
-	}
-	set := url.Values{"max_ttl": {s.set.maxTTL.String()}, "strategy": {s.set.strategy.String()}}
-	if s.next != nil {
-		set.Set("new_stores", strings.Join(s.next.DSNs, " "))
-		set.Set("new_max_ttl", s.next.maxTTL.String())
-		set.Set("new_strategy", s.next.strategy.String())
-	}
-	entries := setPrefix + set.Encode()
-	for _, entry := range strings.Fields(os.Getenv(heldVariable)) {
-		if !strings.HasPrefix(entry, setPrefix) { // drop the settings of an enclosing quorum run
-			entries += " " + entry
-		}
-	}
-	entries += " " + strings.Join(s.heldEntries(held, mode), " ")
-	return append(env,
-		keyVariable+"="+held.Key(),
-		tokenVariable+"="+strconv.FormatInt(held.Token(), 10),
-		validUntilVariable+"="+strconv.FormatInt(now.Add(held.Remaining()).UnixMilli(), 10),
-		heldVariable+"="+strings.TrimSpace(entries),
-	)
-}
-
-// environWithConfig returns the environment with the file of --config, for nested invocations of quorum.
-// This process keeps its own QUORUM_CONFIG, from which the file of --config may inherit its stores.
-func (r *runFlags) environWithConfig() []string {
-	path, err := filepath.Abs(r.stores.Config)
-	if err != nil || r.stores.Config == "" {
-		return os.Environ()
-	}
-	const prefix = storeset.FileVariable + "="
-	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, prefix) })
-	return append(env, prefix+path)
 }

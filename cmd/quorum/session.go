@@ -128,7 +128,8 @@ type session struct {
 	next       *storeSet             // the new set during a membership change, or nil
 	store      *quorum.CombinedStore // the stores in use at the start: either set, or both combined
 	sets       *livesets.Client
-	options    []quorum.Option // of each set's Locker, except the call limits
+	options    []quorum.Option  // of each set's Locker, except the call limits
+	sources    storeset.Sources // only in quorum run and quorum acquire
 	reporter   *reporter
 	log        *slog.Logger   // of --log, or nil
 	background sync.WaitGroup // background queries made while the child process runs

@@ -232,10 +232,11 @@ func (f *Flags) Named() bool { return len(f.Stores) > 0 || f.File != "" }
 
 // Set is a validated list of stores.
 type Set struct {
-	DSNs  []string
-	Named bool     // the stores were specified by a flag, a variable or a file
-	From  string   // the source of the list
-	Notes []string // warnings for the user, such as about a readable password
+	DSNs   []string
+	Named  bool     // the stores were specified by a flag, a variable or a file
+	From   string   // the source of the list
+	InFile bool     // the list comes from a file or a pipe
+	Notes  []string // warnings for the user, such as about a readable password
 }
 
 // Find returns the stores from the flags, or else from the configuration including system-wide
@@ -271,8 +272,8 @@ func (f *Flags) Find() (*Set, error) {
 	if len(found) > 0 {
 		from := settings.From("stores")
 		dsns, err := checkDSNs(from, found)
-		path, _, _ := strings.Cut(from, ", line ")
-		return &Set{DSNs: dsns, Named: true, From: from, Notes: append(notes, passwordWarnings(path, found)...)}, err
+		path, _ := settings.File("stores")
+		return &Set{DSNs: dsns, Named: true, From: from, InFile: path != "", Notes: append(notes, passwordWarnings(path, found)...)}, err
 	}
 	if slices.Contains(f.unread, "QUORUM_STORE") {
 		return nil, exit.Usagef("no stores configured: QUORUM_STORE is not recognized; did you mean QUORUM_STORES?")
