@@ -29,6 +29,7 @@ type OpError struct {
 	holding   []string // the keys that the caller held while it waited
 	notRun    bool     // Do did not call its function
 	hasQuorum bool     // enough stores vote, but Check also reports a single store
+	wasUsed   bool     // a store has shown that the set is not new, so Init would not end a quarantine
 	// oldSet and newSet each need a quorum during a membership change. Otherwise they are nil.
 	oldSet, newSet *topology.Set
 }
@@ -66,8 +67,8 @@ func (e *OpError) Error() string {
 		text += ", no response from " + voteText(e.Votes, display.MaxError-len(text))
 	default:
 		end := ")"
-		if mayBeNew(e.Votes) {
-			end = "; call Init if the stores are new)"
+		if !e.wasUsed && mayBeNew(e.Votes) {
+			end = "; if the stores are new, run quorum init or call Init once to end the wait)"
 		}
 		text += " (" + e.counts().Error() + ": "
 		text += voteText(votes, display.MaxError-len(text)-len(end)) + end

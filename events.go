@@ -35,7 +35,7 @@ const (
 	EventTwin                            // a store is the same server as another member and does not vote: Err
 	EventQuarantine                      // a store may have lost votes and does not vote for Left; Err if it is waiting for an unresponsive store
 	EventRefilled                        // a store left quarantine; Err if token monotonicity now depends on the servers' clocks
-	EventNewSet                          // every store is in quarantine: a new set waits for Left unless Init is called
+	EventNewSet                          // every store is in quarantine and empty: a new set waits for Left unless it is initialized
 	EventAdvice                          // a risk to locks or values was detected, such as an eviction policy: Err
 	EventPromoted                        // a shared lease became exclusive, with a new Token: Left, Label of this holder
 	EventDemoted                         // an exclusive lease became shared
@@ -142,7 +142,12 @@ func (r *eventReports) emitRecovery(n recovery.Notice) {
 	kinds := [...]EventKind{
 		recovery.Quarantined: EventQuarantine, recovery.Recovered: EventRefilled, recovery.AllQuarantined: EventNewSet, recovery.Advice: EventAdvice,
 	}
-	r.emit(Event{Kind: kinds[n.Kind], Store: n.Store, Left: n.Left, Err: n.Err})
+	e := Event{Kind: kinds[n.Kind], Store: n.Store, Left: n.Left, Err: n.Err}
+	if e.Kind == EventNewSet && !r.Observed() { // otherwise a program's first lock would appear to hang
+		_, message := logLine(e)
+		go slog.Warn(message, "left", display.Round(e.Left)) // ends when the record is written
+	}
+	r.emit(e)
 }
 
 // storeResponded emits the events for a response from store s, and reports whether the store has
@@ -339,7 +344,7 @@ func logLine(e Event) (level slog.Level, message string) {
 	case EventRefilled:
 		return slog.LevelInfo, "lock store left quarantine"
 	case EventNewSet:
-		return slog.LevelWarn, "lock stores appear uninitialized and cannot vote; run quorum init if they are new"
+		return slog.LevelWarn, "lock stores appear uninitialized and cannot vote; if they are new, run quorum init to end the wait"
 	case EventAdvice:
 		return slog.LevelWarn, "potential locking problem"
 	case EventChange:

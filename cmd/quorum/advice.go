@@ -51,7 +51,7 @@ const mismatchAdvice = "configure all clients with the same stores, store names 
 	"to share servers with an unrelated service, add a different ?prefix= to the DSNs " +
 	"(?schema= for PostgreSQL, ?table= for MySQL, ?collection= for MongoDB, another table for DynamoDB)"
 
-const newSetAdvice = "all stores are quarantined: if they are new, run quorum init; " +
+const newSetAdvice = "all stores are quarantined: if they are new, run quorum init to end the wait; " +
 	"if they restarted or lost their data, they rejoin --max-ttl after the first attempt to acquire a lock"
 
 const restartAdvice = "the stores were in use and have restarted, failed over or been restored; " +
@@ -107,6 +107,14 @@ func (s *session) adviseOnQuarantine(ctx context.Context, stores []quorum.StoreS
 	return restartAdvice
 }
 
+// adviseOnVotes is like quarantineAdvice, but queries the stores if the votes do not rule out that they are new.
+func (s *session) adviseOnVotes(ctx context.Context, votes []quorum.Vote) string {
+	if mayAllBeQuarantined(votes) {
+		return s.adviseOnQuarantine(ctx, s.storeStatuses(ctx))
+	}
+	return quarantineAdvice(votes)
+}
+
 // wasUsed reports whether the stores prove that they are not new. It first checks that each belongs
 // to a set, because Used would add a new store to this one, which may be misconfigured.
 func (s *session) wasUsed(ctx context.Context) bool {
@@ -137,8 +145,8 @@ func (s *session) withChangeAdvice(ctx context.Context, err error) error {
 			return &advisedError{err, next}
 		}
 	}
-	if op, ok := errors.AsType[*quorum.OpError](err); ok && errors.Is(err, quorum.ErrNoQuorum) && mayAllBeQuarantined(op.Votes) {
-		if next := s.adviseOnQuarantine(ctx, s.storeStatuses(ctx)); next != "" {
+	if op, ok := errors.AsType[*quorum.OpError](err); ok && errors.Is(err, quorum.ErrNoQuorum) {
+		if next := s.adviseOnVotes(ctx, op.Votes); next != "" {
 			return &advisedError{err, next}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -76,5 +77,21 @@ func TestQuarantineAdviceDependsOnVotes(t *testing.T) {
 		if got := quarantineAdvice(votes); !strings.Contains(got, row.want) || (got == "") != (row.want == "") {
 			t.Errorf("quarantineAdvice(%v) = %q, want it to contain %q", row.votes, got, row.want)
 		}
+	}
+}
+
+func TestWaitingRunSuggestsInitOnlyForNewStores(t *testing.T) {
+	t.Parallel()
+	set := "redis://" + testserver.Redis(t).Addr + "?name=a"
+	first := begin(t, set, "run", "key", "--", "true")
+	first.awaitStderr("run quorum init to end the wait")
+	run(t, set, "init", "--yes").expect(0)
+	first.expect(0)
+
+	run(t, set, "init", "--forgotten", "a").expect(0)
+	second := begin(t, set, "run", "key", "--", "true")
+	second.awaitStderr("need no initialization")
+	if strings.Contains(second.stderr.String(), "quorum init") {
+		t.Errorf("a used store gets the advice for a new one:\n%s", second.stderr)
 	}
 }

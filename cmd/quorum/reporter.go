@@ -130,8 +130,9 @@ func (r *reporter) once(format string, args ...any) {
 }
 
 // reportWaiting starts a goroutine that reports what the Locker is waiting for until ctx is
-// canceled. It queries the stores, which would block an observer for too long.
-func (r *reporter) reportWaiting(ctx context.Context, locker *quorum.Locker) {
+// canceled. It queries the stores, which would block an observer for too long. advise returns the
+// next step for the votes of an attempt, or "".
+func (r *reporter) reportWaiting(ctx context.Context, locker *quorum.Locker, advise func(context.Context, []quorum.Vote) string) {
 	go func() { // ends with ctx
 		for {
 			select {
@@ -139,7 +140,7 @@ func (r *reporter) reportWaiting(ctx context.Context, locker *quorum.Locker) {
 				return
 			case e := <-r.waiting:
 				message(r.stderr, "waiting for %q (%s elapsed): %s", e.Key, view.Time(e.Took.Round(time.Second)), r.waitReason(ctx, locker, e))
-				if next := quarantineAdvice(e.Votes); next != "" {
+				if next := advise(ctx, e.Votes); next != "" && ctx.Err() == nil {
 					r.once("%s", next)
 				}
 			}

@@ -69,7 +69,7 @@ func commandEnvironment(inherited []string, s *session, held lock, mode string, 
 func (s *session) setEntry() string {
 	set := url.Values{"max_ttl": {s.set.maxTTL.String()}, "strategy": {s.set.strategy.String()}}
 	set.Set("passed", s.set.ForCommand()) // shows whether the command has changed QUORUM_STORES
-	if s.next != nil { // omit what the change keeps, or it would outlast a change that the files have ended
+	if s.next != nil {                    // omit what the change keeps, or it would outlast a change that the files have ended
 		if !slices.Equal(s.next.DSNs, s.set.DSNs) {
 			set.Set("new_stores", s.next.ForCommand())
 		}

@@ -168,7 +168,7 @@ type lock interface {
 func (s *session) acquire(ctx context.Context, signals <-chan os.Signal, try func(context.Context) (lock, error)) (lock, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.reporter.reportWaiting(ctx, s.Locker)
+	s.reporter.reportWaiting(ctx, s.Locker, s.adviseOnVotes)
 	type result struct {
 		lock lock
 		err  error
