@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 )
 
-const handleHelp = `If HANDLE is -, it is read from standard input, which other users cannot see. During an outage,
-the command waits for up to the lock's --ttl.
+const handleHelp = `Pass - as HANDLE to read it from standard input, because other users can see arguments. During
+an outage, the command waits for up to the lock's --ttl.
 
 While the lock is being renewed, the user and machine that ran quorum acquire need no
 configuration. Otherwise, select the same stores as for quorum acquire, or the exit code is 78.`
