@@ -23,7 +23,7 @@ type changeSearch struct {
 	frontier []searchNode
 	parent   *searchStep // leads to the state that is being expanded
 
-	opened, excluded int         // states in which the new set has a quorum, and those that A13 rules out
+	opened, excluded int         // states in which the new set has a quorum, and those that A12 rules out
 	violation        *searchStep // leads to the first unsafe state
 }
 
@@ -286,7 +286,7 @@ func (w *changeWorld) afterTask(n int, late core.Mask) *changeWorld {
 }
 
 // loseData erases a store, or lets a client of any set be the first to use an erased store. A store that is
-// a quorum by itself keeps its data, as assumption A13 requires.
+// a quorum by itself keeps its data, as assumption A12 requires.
 func (s *changeSearch) loseData(w *changeWorld, store int, visit visitFunc) {
 	alone := core.Mask(0).With(store)
 	if w.stores[store].Record.Standing != model.Missing {

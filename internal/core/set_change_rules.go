@@ -6,7 +6,7 @@ package core
 // A run of the change repeatedly surveys which sets the stores serve, and then updates some of them. An
 // update applies only if the store still serves the sets that the survey showed. However, a survey is not
 // atomic, a request can be delayed indefinitely, a store can lose its data, and the run can be suspended
-// while others complete, reverse and repeat the change. Assumption A13 in docs/design/guarantees.md and
+// while others complete, reverse and repeat the change. Assumption A12 in docs/design/guarantees.md and
 // the rules for operators in docs/operations/membership.md exclude the cases that are not handled here.
 //
 // Two clients never hold the same lock:

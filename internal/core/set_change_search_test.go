@@ -33,7 +33,7 @@ func TestChangeExhaustive(t *testing.T) {
 				t.Skip("set QUORUM_SOAK=1 to search this scope")
 			}
 			s := searchChange(scope, 0)
-			t.Logf("%d states; %d more are excluded by assumption A13", len(s.seen), s.excluded)
+			t.Logf("%d states; %d more are excluded by assumption A12", len(s.seen), s.excluded)
 			if s.violation != nil {
 				t.Fatalf("leases of both sets may be valid after these events:%s", s.counterexample())
 			}

@@ -142,7 +142,7 @@ type verdict uint8
 
 const (
 	stateSafe     verdict = iota
-	stateExcluded         // erased stores complete a quorum of the set that is not in use, which assumption A13 rules out
+	stateExcluded         // erased stores complete a quorum of the set that is not in use, which assumption A12 rules out
 	stateUnsafe
 )
 

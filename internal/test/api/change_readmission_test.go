@@ -314,7 +314,7 @@ func TestInterruptedReadmissionOfAPartitionedStoreIsCompleted(t *testing.T) {
 	}
 }
 
-// This history breaks assumption A13, but every store responds, and the new ones record that the old set is retired.
+// This history breaks assumption A12, but every store responds, and the new ones record that the old set is retired.
 func TestAbandonIsRejectedIfTheNewSetRecordsThatTheOldOneIsRetired(t *testing.T) {
 	inBubble(t, 6, func(t *testing.T, b *bed) {
 		r := rollout{b, threeStores, otherStores}
