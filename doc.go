@@ -21,11 +21,6 @@
 //	}
 //	defer locks.Close(context.Background())
 //
-//	// Without Init, new servers grant no locks for a minute.
-//	if err := locks.Init(ctx); err != nil {
-//		return err
-//	}
-//
 //	lease, err := locks.Acquire(ctx, "report", quorum.Wait(5*time.Second))
 //	if errors.Is(err, quorum.ErrHeld) {
 //		return nil // another owner still holds the lock
@@ -37,15 +32,17 @@
 //	// The lease is renewed in the background. Its context is canceled if the lock is lost.
 //	return writeReport(lease.Context(), lease.Token())
 //
-// In production, call [Locker.Init] once, when you provision the servers. To use your own go-redis
-// clients, pass each to redisstore.New and group the stores with [Combine]. A single store can be
-// passed to [New] directly.
+// New servers grant no locks for a minute. To skip that wait, run the command quorum init or call
+// [Locker.Init] once, when you provision them.
+//
+// To use your own go-redis clients, pass each to redisstore.New and group the stores with [Combine].
+// A single store can be passed to [New] directly.
 //
 // # Finding your way
 //
 // Most programs need only these names:
 //
-//   - Setup: [Open] or [Combine], [New], [Locker.Init] and [Locker.Close].
+//   - Setup: [Open] or [Combine], [New] and [Locker.Close].
 //   - Locking: [Locker.Do], which acquires a lock, calls a function and releases the lock, or
 //     [Locker.Acquire], [Locker.TryAcquire] and [Lease.Release].
 //   - While holding a lock: [Lease.Context] and [Lease.Token].

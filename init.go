@@ -15,9 +15,9 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/recovery"
 )
 
-// Init prepares a set of stores and returns nil once locks can be acquired. Call it once, before the
-// first lock on new servers; concurrent calls are safe. Call it at every start only if locks merely
-// avoid duplicate work, because it can admit a second holder after all servers lose their data.
+// Init prepares a set of stores and returns nil once locks can be acquired. Call it once, when you
+// provision new servers; concurrent calls are safe. Do not call it whenever a program starts, because
+// it can admit a second holder after all servers lose their data.
 //
 // A store that was never used looks like one that lost its data, so it is in quarantine and
 // does not vote for MaxTTL. If every store responds and none shows that the set was used

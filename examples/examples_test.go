@@ -12,14 +12,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/stores/etcdstore"
+	"github.com/quorumlock/quorum/stores/pgstore"
+	"github.com/quorumlock/quorum/stores/redisstore"
 )
 
 // The examples share their servers, as they do for a reader who runs all of them.
 func TestExamples(t *testing.T) {
 	a, b, c := testserver.Redis(t).Addr, testserver.Redis(t).Addr, testserver.Redis(t).Addr
 	postgres, etcd := testserver.Postgres(t).URL(), testserver.Etcd(t).Addr
-	stores := fmt.Sprintf("-stores=redis://%s?name=a redis://%s?name=b redis://%s?name=c", a, b, c)
+	redis := fmt.Sprintf("redis://%s?name=a redis://%s?name=b redis://%s?name=c", a, b, c)
+	stores := "-stores=" + redis
+	initialize(t, strings.Fields(redis)...)
 	bin := t.TempDir()
 	testserver.Build(t, ".", bin, "./...")
 	t.Chdir(bin)
@@ -28,7 +34,9 @@ func TestExamples(t *testing.T) {
 		start(t, "redis-quorum", "-redis", a+" "+b+" "+c).expect("fencing token").wait()
 	})
 	t.Run("mixed-quorum", func(t *testing.T) {
-		start(t, "mixed-quorum", "-redis", "redis://"+a+"?name=redis&prefix=mixed", "-etcd", "etcd://"+etcd, "-postgres", postgres).
+		dsns := []string{"redis://" + a + "?name=redis&prefix=mixed", "etcd://" + etcd, postgres}
+		initialize(t, dsns...)
+		start(t, "mixed-quorum", "-redis", dsns[0], "-etcd", dsns[1], "-postgres", dsns[2]).
 			expect("fencing token", "redis", "etcd", "postgres").wait()
 	})
 	t.Run("fencing", func(t *testing.T) {
@@ -44,6 +52,23 @@ func TestExamples(t *testing.T) {
 		first.interrupt().expect("stepped down").wait()
 		second.expect("leader").interrupt().expect("stepped down").wait()
 	})
+}
+
+// initialize does the work of quorum init, which is slow to build.
+func initialize(t *testing.T, dsns ...string) {
+	t.Helper()
+	stores, err := quorum.Open(t.Context(), dsns, redisstore.Opener(), etcdstore.Opener(), pgstore.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks, err := quorum.New(stores)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locks.Close(t.Context())
+	if err := locks.Init(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // process is a running example.

@@ -40,13 +40,15 @@ func newInit() *cobra.Command {
 		Short: "Initialize new stores",
 		Long: `Initialize new stores so that they can grant locks immediately.
 
-An unused store is indistinguishable from one that has lost its data, so it is quarantined
-for --max-ttl in case a lock that it granted is still held. init skips that wait.
+A new store is indistinguishable from one that has lost its data, so it is quarantined
+for --max-ttl in case a lock that it granted is still held. init ends that wait.
 
-init waits for all stores to respond. If any has been used before, it changes nothing and
-waits until a quorum can vote. It can therefore run in a startup script, on many machines
-concurrently, and before the servers are up. It does not wait for a store that rejects the
-credentials or is otherwise unusable as configured.
+Run init once, when you provision the servers. Do not put it in a startup script: after all
+servers have lost their data, it would let a second client acquire a lock that is still held.
+
+init waits for all stores to respond, so it can run before the servers are up. If any has
+been used before, it changes nothing and waits until a quorum can vote. It does not wait for
+a store that rejects the credentials or is otherwise unusable as configured.
 
 Do not run init on servers that are to replace or join existing stores; quorum change apply
 initializes them.

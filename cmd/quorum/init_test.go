@@ -93,7 +93,7 @@ func TestInitRejectsOneServerUnderSeveralNames(t *testing.T) {
 }
 
 // Two stores restart empty while the third keeps its data. init must initialize nothing, but a
-// startup script that calls it must eventually continue.
+// script that calls it must eventually continue.
 func TestInitWaitsForQuorumOnUsedStores(t *testing.T) {
 	nodes, set := newRedisSet(t, 3)
 	run(t, set, "init", "--yes").expect(0) // a repeated init returns immediately

@@ -1,10 +1,12 @@
 // Fencing shows PostgreSQL rejecting the write of a process that lost its Redis lock
 // during a pause.
 //
-// Start the servers and run it from the examples directory:
+// Start and initialize the servers once, and run it from the examples directory:
 //
 //	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --save "" --daemonize yes; done
 //	export PGDATA=$(mktemp -d); initdb -U postgres -A trust && pg_ctl -o "-p 7432 -k $PGDATA" start
+//	export QUORUM_STORES="redis://127.0.0.1:7001?name=a redis://127.0.0.1:7002?name=b redis://127.0.0.1:7003?name=c"
+//	quorum init --yes
 //	go run ./fencing
 package main
 
@@ -61,11 +63,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer locks.Close(context.Background())
-
-	// In production, initialize new servers once, when you provision them.
-	if err := locks.Init(ctx); err != nil {
-		return err
-	}
 
 	// NoRenew imitates a paused process, whose lease expires after the TTL.
 	paused, err := locks.Acquire(ctx, "report", quorum.TTL(2*time.Second), quorum.NoRenew())

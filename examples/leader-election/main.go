@@ -1,9 +1,11 @@
 // Leader-election campaigns for leadership until it is interrupted. Run it in several
 // terminals and stop the leader to see another process take over.
 //
-// Start the servers and run it from the examples directory:
+// Start and initialize the servers once, and run it from the examples directory:
 //
 //	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --save "" --daemonize yes; done
+//	export QUORUM_STORES="redis://127.0.0.1:7001?name=a redis://127.0.0.1:7002?name=b redis://127.0.0.1:7003?name=c"
+//	quorum init --yes
 //	go run ./leader-election
 package main
 
@@ -47,11 +49,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer locks.Close(context.Background())
-
-	// In production, initialize new servers once, when you provision them.
-	if err := locks.Init(ctx); err != nil {
-		return err
-	}
 
 	fmt.Println(*name, "is a candidate")
 	return locks.Elect(ctx, "scheduler", func(ctx context.Context, lease *quorum.Lease) error {

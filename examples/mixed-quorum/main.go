@@ -1,11 +1,14 @@
 // Mixed-quorum takes a lock on any two of Redis, etcd and PostgreSQL, so the failure
 // of one technology does not stop locking.
 //
-// Start the servers and run it from the examples directory:
+// Start and initialize the servers once, and run it from the examples directory:
 //
 //	redis-server --bind 127.0.0.1 --port 7001 --save "" --daemonize yes
 //	etcd --data-dir "$(mktemp -d)" --listen-client-urls http://127.0.0.1:7379 --advertise-client-urls http://127.0.0.1:7379 &
 //	export PGDATA=$(mktemp -d); initdb -U postgres -A trust && pg_ctl -o "-p 7432 -k $PGDATA" start
+//	export QUORUM_STORES="redis://127.0.0.1:7001?name=redis&prefix=mixed etcd://127.0.0.1:7379?name=etcd
+//		postgres://postgres@127.0.0.1:7432/postgres?name=postgres&schema=mixed"
+//	quorum init --yes
 //	go run ./mixed-quorum
 package main
 
@@ -53,11 +56,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer locks.Close(context.Background())
-
-	// In production, initialize new servers once, when you provision them.
-	if err := locks.Init(ctx); err != nil {
-		return err
-	}
 
 	return locks.Do(ctx, "report", func(_ context.Context, lease *quorum.Lease) error {
 		fmt.Println("acquired with fencing token", lease.Token())

@@ -1,9 +1,11 @@
 // Redis-quorum takes a lock on a majority of three Redis servers, through go-redis
 // clients that the program owns.
 //
-// Start the servers and run it from the examples directory:
+// Start and initialize the servers once, and run it from the examples directory:
 //
 //	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --save "" --daemonize yes; done
+//	export QUORUM_STORES="redis://127.0.0.1:7001?name=a redis://127.0.0.1:7002?name=b redis://127.0.0.1:7003?name=c"
+//	quorum init --yes
 //	go run ./redis-quorum
 package main
 
@@ -58,11 +60,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer locks.Close(context.Background())
-
-	// In production, initialize new servers once, when you provision them.
-	if err := locks.Init(ctx); err != nil {
-		return err
-	}
 
 	err = locks.Do(ctx, "report", func(ctx context.Context, lease *quorum.Lease) error {
 		// Pass ctx to your work. It is canceled if the lock is lost.

@@ -1,9 +1,11 @@
 // Scheduled-job sends a day's invoices once, however many machines start it. Run it
 // twice to see the second run skip the job.
 //
-// Start the servers and run it from the examples directory:
+// Start and initialize the servers once, and run it from the examples directory:
 //
 //	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --save "" --daemonize yes; done
+//	export QUORUM_STORES="redis://127.0.0.1:7001?name=a redis://127.0.0.1:7002?name=b redis://127.0.0.1:7003?name=c"
+//	quorum init --yes
 //	go run ./scheduled-job
 package main
 
@@ -48,11 +50,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer locks.Close(context.Background())
-
-	// In production, initialize new servers once, when you provision them.
-	if err := locks.Init(ctx); err != nil {
-		return err
-	}
 
 	// Once records the day only if the function succeeds, so another machine retries a failure.
 	err = locks.Once(ctx, "invoices", *day, func(context.Context, *quorum.Lease) error {

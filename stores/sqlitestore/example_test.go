@@ -33,9 +33,6 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer locks.Close(ctx)
-	if err := locks.Init(ctx); err != nil { // once, for a new file
-		log.Fatal(err)
-	}
 
 	lease, err := locks.Acquire(ctx, "report")
 	if err != nil {

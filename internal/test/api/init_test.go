@@ -117,7 +117,7 @@ func TestNewSetIsQuarantinedUnlessInitialized(t *testing.T) {
 	})
 }
 
-// A service that calls Init on every start must not acquire a lock whose holder lost its votes in
+// A client that repeats Init must not acquire a lock whose holder lost its votes in
 // a restart.
 func TestInitPreservesExclusionInAUsedSet(t *testing.T) {
 	inLossyBubble(t, 3, func(t *testing.T, b *bed) {

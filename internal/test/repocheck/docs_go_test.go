@@ -113,7 +113,7 @@ func overview(t *testing.T) block {
 		t.Fatal("doc.go has no example")
 	}
 	return block{
-		file: "doc.go", line: 1, language: "go", code: regexp.MustCompile(`(?m)^//`).ReplaceAllString(string(example), ""),
+		file: "doc.go", line: 1, language: "go", code: regexp.MustCompile(`(?m)^//`).ReplaceAllString(string(example), ""), initialized: true,
 		hidden: []string{`func writeReport(ctx context.Context, _ int64) error { return quorum.Held(ctx, "report") }`},
 	}
 }
