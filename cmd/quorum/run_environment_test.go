@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -83,6 +84,26 @@ func TestNestedRunSeesRotatedCredentials(t *testing.T) {
 	putLines(t, filepath.Join(dir, "rotated"), "redis://green:new@"+node.Addr)
 	runScript(t, dir, "quorum init --yes --stores-file stores && quorum run --stores-file stores key -- sh -c 'mv rotated stores; quorum config'").
 		expect(0).output("redis://green:")
+}
+
+// This test is not parallel, because it writes the system-wide files.
+func TestNestedCallSeesANewListOfStores(t *testing.T) {
+	all, dir := directories(t, "a", "b"), t.TempDir()
+	systemNew := filepath.Join(filepath.Dir(systemFile), "new-stores")
+	putLines(t, filepath.Join(dir, "stores"), all[0])
+	putLines(t, filepath.Join(dir, "next"))
+	for _, c := range []struct{ system, text, flags, next string }{
+		{systemFile, all[0], "", systemNew},
+		{systemFile + ".yaml", "stores: " + all[0], "", systemNew},
+		{systemFile, all[0], "--stores-file stores --new-stores-file next", "next"},
+	} {
+		putLines(t, c.system, c.text)
+		r := runScript(t, dir, "quorum run "+c.flags+" key -- sh -c 'echo "+all[1]+" >"+c.next+"; quorum config'").expect(0)
+		if !regexp.MustCompile(`(?m)^new_stores +` + regexp.QuoteMeta(all[1])).MatchString(strings.ReplaceAll(r.stdout.String(), "file:///", "file:/")) {
+			t.Errorf("%+v: the nested call misses the new set:\n%s", c, r.stdout)
+		}
+		_, _ = os.Remove(c.system), os.Remove(systemNew)
+	}
 }
 
 func TestNestedRunSeesAMembershipChange(t *testing.T) {

@@ -24,7 +24,8 @@ func forEachPrimitive(t *testing.T, test func(t *testing.T, b *bed, lock func(..
 		},
 		"Slots": func(ctx context.Context, l *quorum.Locker, o ...quorum.Option) error {
 			slots, _ := l.Slots("k", 2)
-			return errorOf(slots.Acquire(ctx, o...))
+			_, err := slots.Acquire(ctx, o...)
+			return err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
