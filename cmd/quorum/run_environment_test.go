@@ -25,7 +25,8 @@ func runScript(t *testing.T, dir, script string) *running {
 func TestPasswordFromAFileStaysOutOfTheEnvironment(t *testing.T) {
 	t.Parallel()
 	node := testserver.Redis(t, testserver.RedisConfig("requirepass s3cret"))
-	dsn, added, plain := "redis://:s3cret@"+node.Addr+"?name=a", "redis://:s3cret@"+node.Addr+"/1?name=b", stores(t)
+	dsn, added := "redis://:s3cret@"+node.Addr+"?name=a", "redis://:s3cret@"+node.Addr+"/1?name=b"
+	_, plain := newRedisSet(t, 1)
 	run(t, dsn, "init", "--yes").expect(0)
 	dir := t.TempDir()
 	for name, text := range map[string]string{
@@ -63,7 +64,9 @@ func TestPasswordFromAFileStaysOutOfTheEnvironment(t *testing.T) {
 		"quorum run --stores-file stores key -- env -u QUORUM_HELD quorum status":                      "keep QUORUM_HELD",
 		"cp stores gone; quorum run --stores-file gone key -- sh -c 'rm gone; env; quorum status key'": "or set QUORUM_STORES",
 	} {
-		if r := runScript(t, dir, script).expect(exit.Usage).mentions(remedy); strings.Contains(r.stdout.String(), "s3cret") {
+		r := runScript(t, dir, script).expect(exit.Usage)
+		r.mentions(remedy)
+		if strings.Contains(r.stdout.String(), "s3cret") {
 			t.Errorf("%s: the environment has the password", script)
 		}
 	}
@@ -119,5 +122,6 @@ func TestNestedRunSeesAMembershipChange(t *testing.T) {
 	applyOnceFollowed(t, "--config", file)
 	putLines(t, file, limits, "stores: "+all[1])
 	putLines(t, filepath.Join(dir, "changed"))
-	outer.expect(exit.Held).output("nested").mentions("held by an enclosing quorum run")
+	outer.expect(exit.Held).output("nested")
+	outer.mentions("held by an enclosing quorum run")
 }
