@@ -128,7 +128,8 @@ type session struct {
 	next       *storeSet             // the new set during a membership change, or nil
 	store      *quorum.CombinedStore // the stores in use at the start: either set, or both combined
 	sets       *livesets.Client
-	options    []quorum.Option // of each set's Locker, except the call limits
+	options    []quorum.Option  // of each set's Locker, except the call limits
+	sources    storeset.Sources // only in quorum run and quorum acquire
 	reporter   *reporter
 	log        *slog.Logger   // of --log, or nil
 	background sync.WaitGroup // background queries made while the child process runs
@@ -167,7 +168,7 @@ type lock interface {
 func (s *session) acquire(ctx context.Context, signals <-chan os.Signal, try func(context.Context) (lock, error)) (lock, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.reporter.reportWaiting(ctx, s.Locker)
+	s.reporter.reportWaiting(ctx, s.Locker, s.adviseOnVotes)
 	type result struct {
 		lock lock
 		err  error
