@@ -127,6 +127,20 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 	}
 }
 
+func TestStatusAndDoctorNameAStoreWithTwoServers(t *testing.T) {
+	useLongTTL(t)
+	_, set := newRedisSet(t, 3)
+	run(t, set, "run", "job", "--", "true").expect(0)
+	mistyped := strings.Replace(set, "/0?name=c", "/1?name=c", 1)
+	run(t, mistyped, "run", "job", "--", "true").expect(0)
+	const cause = `quarantined: another server or database is also used as store "c".*same address, database and prefix`
+	for _, set := range []string{set, mistyped} {
+		expectOutput(t, set, []string{"status"}, "^quorum available: 2 of 3", "^c  "+cause)
+		expectOutput(t, set, []string{"doctor"}, "^problem  store c: "+cause)
+	}
+	run(t, set, "run", "job", "--", "true").expect(0).mentions("warning: store c", "another server or database")
+}
+
 func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 	useLongTTL(t)
 	nodes, set := newRedisSet(t, 3)

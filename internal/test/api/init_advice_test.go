@@ -88,6 +88,9 @@ func TestUsedStoresDoNotAdviseInit(t *testing.T) {
 						t.Errorf("a wait of %v returned %v", wait, err)
 					}
 				}
+				if err := b.locker().Check(t.Context()); err == nil || strings.Contains(err.Error(), "quorum init") {
+					t.Errorf("Check returned %v", err)
+				}
 				b.settle()
 				if strings.Contains(lines.String(), "quorum init") {
 					t.Errorf("the log has %q", lines)

@@ -163,6 +163,9 @@ func typedCause(store string, err error) string {
 	case !errors.As(err, &refused):
 		return ""
 	case refused.Outcome == quorum.OutcomeQuarantined:
+		if refused.Reason != "" {
+			return refused.Error()
+		}
 		return quarantineText(refused.Left)
 	}
 	return strings.ReplaceAll(refused.Reason, "MaxTTL", "--max-ttl")
