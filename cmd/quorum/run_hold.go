@@ -271,6 +271,7 @@ func (r *runFlags) acquire(ctx context.Context, locker *quorum.Locker, key strin
 		if r.again {
 			options = append(options, quorum.Again())
 		}
+		options = append(options, quorum.Margin(time.Microsecond)) // the default would add to --margin, which the supervisor applies
 		options = append(options, labelWithTick(r.label, r.once)...)
 		return acquireOnce(ctx, locker, key, r.once, options)
 	}
