@@ -29,6 +29,9 @@ type Group struct {
 //
 // If a key cannot be acquired or a lease is lost in the meantime, the other leases are released,
 // regardless of [MinHold], and the error for that key is returned.
+//
+// A key whose previous holder has crashed is left to expire instead of being released unused, so that
+// [Lease.Previous] still reports the crash. That key is then unavailable for one more TTL.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Option) (*Group, error) {
 	b := l.backend()
 	if err := b.require(ctx); err != nil {
@@ -86,7 +89,7 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 			lease, f := c.acquire(ctx, key, try)
 			return lease, f.err()
 		},
-		Release: func(_ context.Context, leases ...*Lease) { c.discard(ctx, leases...) },
+		Release: func(_ context.Context, leases ...*Lease) { discardUnused(ctx, c, leases) },
 		Add:     g.add, Final: errLeftovers, Attempts: attempts,
 	}.Acquire(waiting, keys)
 	if err == nil {
@@ -96,9 +99,23 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 		err = lost
 	}
 	if err != nil {
-		c.discard(ctx, g.leases...)
+		discardUnused(ctx, c, g.leases)
 	}
 	return err
+}
+
+// discardUnused gives up leases that the caller of AcquireAll will not receive. One that follows a crash is
+// left to expire, because a release would hide that crash from the next holder's [Lease.Previous].
+func discardUnused(ctx context.Context, c *call, leases []*Lease) {
+	var released []*Lease
+	for _, lease := range leases {
+		if lease.Previous() == PreviousExpired && lease.Err() == nil {
+			lease.abandon()
+		} else {
+			released = append(released, lease)
+		}
+	}
+	c.discard(ctx, released...)
 }
 
 // newGroup returns a group without leases. Its context has the values of ctx.

@@ -17,8 +17,8 @@ func FuzzHandover(f *testing.F) {
 	f.Add([]byte(`{"Version":2}`))
 	f.Add([]byte(`[]`))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		h, owner, err := Decode(text)
-		if err == nil && (h.Token < 1 || owner == core.ID{} && strings.Trim(h.Owner, "0") != "") {
+		h, err := Decode(text)
+		if err == nil && (h.Token < 1 || h.ID() == core.ID{} && strings.Trim(h.Owner, "0") != "") {
 			t.Errorf("%s was accepted as a lease", text)
 		}
 	})
@@ -29,10 +29,10 @@ func TestAlteredLeaseIsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h, id, err := Decode(data); err != nil || h.Key != "k" || h.Token != 7 || id[15] != 0x0a {
+	if h, err := Decode(data); err != nil || h.Key != "k" || h.Token != 7 || h.ID()[15] != 0x0a {
 		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
 	}
-	if _, _, err := Decode(bytes.Replace(data, []byte(`"Token":7`), []byte(`"Token":8`), 1)); err == nil {
+	if _, err := Decode(bytes.Replace(data, []byte(`"Token":7`), []byte(`"Token":8`), 1)); err == nil {
 		t.Error("Decode accepted an altered token")
 	}
 }
@@ -42,14 +42,14 @@ func TestLastWriteIsCheckedButOptional(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h, _, err := Decode(data); err != nil || h.LastWrite != 3 {
+	if h, err := Decode(data); err != nil || h.LastWrite != 3 {
 		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
 	}
-	if _, _, err := Decode(bytes.Replace(data, []byte(`"LastWrite":3`), []byte(`"LastWrite":2`), 1)); err == nil {
+	if _, err := Decode(bytes.Replace(data, []byte(`"LastWrite":3`), []byte(`"LastWrite":2`), 1)); err == nil {
 		t.Error("Decode accepted an altered LastWrite")
 	}
 	known, _, _ := strings.Cut(string(data), `,"LastWrite"`)
-	if _, _, err := Decode([]byte(known + "}")); err != nil {
+	if _, err := Decode([]byte(known + "}")); err != nil {
 		t.Errorf("Decode without LastWrite: %v", err)
 	}
 }
@@ -60,16 +60,16 @@ func TestVotesAreCheckedSeparately(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h, _, err := Decode(data); err != nil || !slices.Equal(h.Votes, votes) {
+	if h, err := Decode(data); err != nil || !slices.Equal(h.Votes, votes) {
 		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
 	}
 	for from, to := range map[string]string{`"Token":9`: `"Token":99`, `"c"`: `"b"`, `true`: `false`, `"VotesSum"`: `"Other"`} {
-		if _, _, err := Decode(bytes.Replace(data, []byte(from), []byte(to), 1)); err == nil {
+		if _, err := Decode(bytes.Replace(data, []byte(from), []byte(to), 1)); err == nil {
 			t.Errorf("Decode accepted %s instead of %s", to, from)
 		}
 	}
 	withoutVotes, _, _ := strings.Cut(string(data), `,"Votes"`)
-	if _, _, err := Decode([]byte(withoutVotes + "}")); err != nil {
+	if _, err := Decode([]byte(withoutVotes + "}")); err != nil {
 		t.Errorf("a reader that ignores the votes: %v", err)
 	}
 }

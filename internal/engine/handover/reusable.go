@@ -1,0 +1,15 @@
+package handover
+
+import "context"
+
+type reusableKey struct{}
+
+// Reusable returns a context whose leases are marshaled without [Lease.Transfer], which also works during an
+// outage. It is for the handles of the CLI: only the process that marshals one continues its lease, and
+// any other resumes it only to release it.
+func Reusable(ctx context.Context) context.Context {
+	return context.WithValue(ctx, reusableKey{}, true)
+}
+
+// IsReusable reports whether ctx derives from the result of [Reusable].
+func IsReusable(ctx context.Context) bool { return ctx.Value(reusableKey{}) != nil }

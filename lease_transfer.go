@@ -1,0 +1,135 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/handover"
+)
+
+// This file lets a marshaled lease be resumed only once. The stores cannot tell two processes with the same
+// owner apart, so Marshal acquires a transfer lock on a random key, and adds it to the data. Resume confirms
+// that lock and releases it, and nobody acquires it again. Meanwhile Resume holds a guard, which is an ordinary
+// lock, so that no other process can confirm the transfer lock between those two steps.
+
+const (
+	transferPrefix = "#transfer:"
+	guardSuffix    = "#guard"
+)
+
+var (
+	errAlreadyResumed = &specificError{"the lease has expired, or its data has already been resumed; acquire the lock again", ErrNotHeld}
+	errBeingResumed   = &specificError{"another call of Resume with the same data has not finished; try again", ErrNoQuorum}
+)
+
+// transferStep returns the settings of a transfer lock or a guard. No work is done under them.
+func (c *call) transferStep() *leaseSettings {
+	s := &leaseSettings{settings: c.settings.settings, step: step{call: c}, op: c.settings.op}
+	s.mode, s.margin, s.ownTTL = ModeExclusive, 0, false
+	s.wait, s.failOnOutage = s.releaseLimit, false
+	return s
+}
+
+// prepareTransfer makes the lease ready to be detached, and returns its transfer lock, if it needs one.
+func (l *Lease) prepareTransfer() (*handover.Lease, error) {
+	if handover.IsReusable(l.values) || l.Err() != nil { // detach reports the error
+		l.completeVotes()
+		return nil, nil
+	}
+	c := l.locker.internalCall(l.values, l.settings)
+	s := c.transferStep()
+	s.ttl = max(s.ttl, l.confirmedTTL())
+	transfer, f := c.acquire(l.values, transferPrefix+rand.Text(), s)
+	if f != nil {
+		if !f.hasCause(ErrClosed) {
+			f = f.replacedBy(reasonNoQuorum)
+		}
+		return nil, cmp.Or(l.Err(), withReasons(f.err(), func(e *OpError) { e.Op, e.Key = "marshal", l.Key() }))
+	}
+	both := []*Lease{l, transfer}
+	fanout.Parallel(len(both), func(i int) bool { both[i].completeVotes(); return true })
+	h, err := transfer.detach()
+	if err != nil {
+		return nil, cmp.Or(l.Err(), l.opError("marshal", l.locker.whyInterrupted()))
+	}
+	return &h, nil
+}
+
+// receive resumes h as a provisional lease, and releases its transfer lock. After a failure it releases
+// nothing else, because this or another process may try again.
+func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
+	if h.Transfer == nil {
+		return c.resume(ctx, h, c.step())
+	}
+	guard, f := c.acquireGuard(ctx, h.Transfer.Key)
+	if f != nil {
+		return nil, f.err()
+	}
+	defer c.discardLater(ctx, guard)
+	s := c.transferStep()
+	s.ttl = max(s.ttl, h.Transfer.TTL)
+	transfer, err := c.resume(ctx, *h.Transfer, s)
+	if errors.Is(err, ErrNotHeld) {
+		return nil, withReasons(err, func(e *OpError) { e.reasons = []error{errAlreadyResumed} })
+	}
+	if err != nil {
+		return nil, err
+	}
+	lease, err := c.resume(ctx, h, c.step())
+	if err != nil {
+		transfer.abandon()
+		return nil, err
+	}
+	if released := c.releaseTransfer(ctx, transfer); released && guard.Err() == nil {
+		c.refresh(ctx, lease)
+		if lease.Err() == nil {
+			return lease, nil
+		}
+	}
+	lease.abandon()
+	return nil, lease.opError(c.settings.op, c.locker.whyInterrupted())
+}
+
+// acquireGuard waits for other calls of Resume with the same data, but not for unavailable stores.
+func (c *call) acquireGuard(ctx context.Context, transferKey string) (*Lease, *failure) {
+	s := c.transferStep()
+	s.failOnOutage = true
+	guard, f := c.acquire(ctx, transferKey+guardSuffix, s)
+	switch {
+	case f == nil || f.reason == reasonMismatch || f.hasCause(ErrClosed):
+		return guard, f
+	case ctx.Err() != nil:
+		return nil, f.replacedBy(reasonNone).endedBy(ctx.Err())
+	case f.IsHeld():
+		return nil, f.replacedBy(reasonNoQuorum, errBeingResumed)
+	}
+	return nil, f.replacedBy(reasonNoQuorum)
+}
+
+// releaseTransfer reports whether a quorum has released a transfer lock. It keeps trying for ReleaseLimit,
+// because a release that has reached only some stores can keep everyone from resuming the lease.
+func (c *call) releaseTransfer(ctx context.Context, transfer *Lease) (released bool) {
+	retrying, cancel := context.WithTimeout(ctx, c.settings.releaseLimit)
+	defer cancel()
+	for {
+		err := transfer.Release(ctx)
+		if !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrLost) {
+			return err == nil
+		}
+		if paused := delay.Sleep(retrying, c.callLimit()/4); !paused {
+			return false
+		}
+	}
+}
+
+// whyInterrupted returns the reason why a transfer has lost or could not release one of its locks.
+func (l *Locker) whyInterrupted() error {
+	if l.isClosed() {
+		return ErrClosed
+	}
+	return ErrNoQuorum
+}
