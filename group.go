@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
@@ -17,6 +18,7 @@ type Group struct {
 	leases []*Lease // in the order in which they were acquired
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	watch  sync.Once // tells the leases that the holder has asked for ctx
 }
 
 // AcquireAll acquires the locks on all keys, or on none. Duplicate keys are ignored. Acquired
@@ -168,6 +170,13 @@ func (g *Group) Context() context.Context {
 	if g.isZero() {
 		return endedContext(errNoLease)
 	}
+	g.watch.Do(func() {
+		for _, lease := range g.leases {
+			lease.d.Lock()
+			lease.latest().watched = true
+			lease.d.Unlock()
+		}
+	})
 	return g.ctx
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 )
 
 // A lease has an owner if something other than its holder releases it: a function that runs under
@@ -149,8 +150,9 @@ func (o *ownedLease) Release(ctx context.Context) error {
 	return o.onLatest(func(l *Lease) error { return l.Release(ctx) })
 }
 
-func (o *ownedLease) endForClose() {
-	_ = o.onLatest(func(l *Lease) error { l.endForClose(); return nil })
+func (o *ownedLease) endForClose(byHolder bool) (toStop time.Duration) {
+	_ = o.onLatest(func(l *Lease) error { toStop = l.endForClose(byHolder); return nil })
+	return toStop
 }
 
 // onLatest calls op with the latest lease, and again if a concurrent promotion has replaced that.
