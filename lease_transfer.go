@@ -45,7 +45,7 @@ func (l *Lease) prepareTransfer() (*handover.Lease, error) {
 	s.ttl = max(s.ttl, l.confirmedTTL())
 	transfer, f := c.acquire(l.values, transferPrefix+rand.Text(), s)
 	if f != nil {
-		if !f.hasCause(ErrClosed) {
+		if f.reason != reasonMismatch && !f.hasCause(ErrClosed) {
 			f = f.replacedBy(reasonNoQuorum)
 		}
 		return nil, cmp.Or(l.Err(), withReasons(f.err(), func(e *OpError) { e.Op, e.Key = "marshal", l.Key() }))

@@ -74,6 +74,25 @@ func TestVotesAreCheckedSeparately(t *testing.T) {
 	}
 }
 
+func TestTransferLockIsCheckedSeparately(t *testing.T) {
+	h := Lease{Key: "k", Owner: strings.Repeat("0a", 16), Attempt: 1, Token: 7, TTL: time.Second, Set: 5, LastWrite: 3}
+	h.Transfer = &Lease{Key: "transfer", Owner: strings.Repeat("0b", 16), Attempt: 1, Token: 9, TTL: time.Second, Set: 5}
+	data, err := Encode(h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if h, err := Decode(data); err != nil || h.Transfer.Token != 9 {
+		t.Errorf("Decode(%s) = %+v, %v", data, h, err)
+	}
+	if _, err := Decode(bytes.Replace(data, []byte(`"Token":9`), []byte(`"Token":8`), 1)); err == nil {
+		t.Error("Decode accepted an altered transfer lock")
+	}
+	withoutTransfer, _, _ := strings.Cut(string(data), `,"Transfer"`)
+	if _, err := Decode([]byte(withoutTransfer + "}")); err != nil {
+		t.Errorf("a reader that ignores the transfer lock: %v", err)
+	}
+}
+
 func TestSummaryNeedsOnlyAValidOwner(t *testing.T) {
 	owner := strings.Repeat("00", 15) + "0a"
 	data := `{"Version":1,"Key":"k","Owner":"` + owner + `","Attempt":2,"Token":7,"TTL":1000000000,"Set":18446744073709551615}`

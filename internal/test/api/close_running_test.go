@@ -18,6 +18,9 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
+// closeLimit is how long Close waits without a deadline, with the default MaxTTL and ReleaseLimit.
+const closeLimit = time.Minute + 5*time.Second
+
 type lockedFunc = func(context.Context, *quorum.Lease) error
 
 // lockRunners are the ways to run a function under the lock "k".
@@ -88,7 +91,7 @@ func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
 		timeout, low, high time.Duration
 	}{
 		{"the deadline comes first", quorum.WaitForever(), time.Second, time.Second, time.Second},
-		{"there is no deadline", quorum.WaitForever(), 0, 12 * time.Second, 13 * time.Second},
+		{"there is no deadline", quorum.WaitForever(), 0, closeLimit, closeLimit},
 		{"the lease was already lost", quorum.MaxHold(time.Second), time.Hour, 12 * time.Second, 13 * time.Second},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -109,14 +112,14 @@ func TestCloseLeavesTheLockOfAStuckFunctionToExpire(t *testing.T) {
 				err := l.Close(ctx)
 				within(t, "Close", time.Since(start), tc.low, tc.high)
 				if !strings.Contains(fmt.Sprint(err), `close "k": the function that holds the lock is still running`) ||
-					errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, context.DeadlineExceeded) != (ctx.Err() != nil) {
+					errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, context.DeadlineExceeded) != (tc.timeout == 0 || ctx.Err() != nil) {
 					t.Errorf("Close = %v, want an error that names the running function", err)
 				}
 				if n := b.calls(storetest.VerbRelease); n > 0 {
 					t.Errorf("%d releases while the function was running", n)
 				}
 				must(t, b.locker(), "k")
-				within(t, "the expiry", time.Since(start), 13*time.Second, 15*time.Second)
+				within(t, "the expiry", time.Since(start), max(tc.low, 13*time.Second), tc.high+15*time.Second)
 				close(stuck)
 				if err := <-result; !errors.Is(err, quorum.ErrLost) {
 					t.Errorf("Do = %v, want ErrLost", err)
@@ -162,7 +165,9 @@ func TestCloseWithADeadlineKeepsTheLockOfADrainingFunction(t *testing.T) {
 					})
 					all.Go(func() {
 						time.Sleep(time.Second)
-						_ = l.Close(t.Context()) // a call without a deadline does not stop the renewals
+						ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+						defer cancel()
+						_ = l.Close(ctx) // a call that gives up earlier does not stop the renewals
 					})
 					must(t, b.locker(), "k")
 					if drain < deadline {
@@ -188,7 +193,7 @@ func TestCloseFromInsideTheFunctionReturns(t *testing.T) {
 					_ = run(t.Context(), l, func(ctx context.Context, _ *quorum.Lease) error {
 						start, limit := time.Now(), time.Duration(0)
 						if !ownContext {
-							ctx, limit = context.Background(), 15*time.Second
+							ctx, limit = context.Background(), closeLimit
 						}
 						if err := l.Close(ctx); err == nil || b.storesHolding("k") < 2 {
 							t.Errorf("Close = %v with %d votes left, want an error and a held lock", err, b.storesHolding("k"))
@@ -389,7 +394,9 @@ func TestCloseDoesNotReportAnOutageIfAFunctionOutlastsItsLease(t *testing.T) {
 		}
 		l := (&bed{t: t}).lockerOf(set)
 		var all sync.WaitGroup
-		all.Go(func() { _ = l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }) })
+		all.Go(func() {
+			_ = l.Do(t.Context(), "k", func(context.Context, *quorum.Lease) error { <-stuck; return nil }, quorum.MaxHold(time.Second))
+		})
 		synctest.Wait()
 		finish := sync.OnceFunc(func() { close(stuck); all.Wait() })
 		start := time.Now()

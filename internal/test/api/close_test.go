@@ -123,18 +123,20 @@ func TestCloseFinishesRollbacks(t *testing.T) {
 	})
 }
 
-func TestCloseDistinguishesAHangingStoreFromAnOutage(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, b *bed) {
-		l := b.locker(quorum.ReleaseLimit(3 * time.Second))
-		must(t, l, "k")
-		b.settle()
-		b.spoil[0].Set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Hang()))
-		err := l.Close(t.Context())
-		want := `quorum: close "k": lock released, but some stores did not acknowledge (2 granted, 2 needed: a`
-		if errors.Is(err, quorum.ErrNoQuorum) || !strings.HasPrefix(fmt.Sprint(err), want) {
-			t.Errorf("Close = %v, want %s ...", err, want)
-		}
-	})
+func TestCloseSucceedsIfOnlyAMinorityHangs(t *testing.T) {
+	for _, timeout := range []time.Duration{100 * time.Millisecond, time.Minute} {
+		inBubble(t, 3, func(t *testing.T, b *bed) {
+			l := b.locker(quorum.ReleaseLimit(3 * time.Second))
+			must(t, l, "k")
+			b.settle()
+			b.spoil[0].Set(storetest.On(storetest.Verbs(storetest.VerbRelease), storetest.Hang()))
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			if err := l.Close(ctx); err != nil {
+				t.Errorf("Close within %v = %v, although the lock is free", timeout, err)
+			}
+		})
+	}
 }
 
 func TestCloseWithCanceledContext(t *testing.T) {
@@ -429,8 +431,8 @@ func TestCloseWaitsBrieflyForADeadStore(t *testing.T) {
 		time.Sleep(time.Second) // until every store has a vote
 		b.spoil[0].Set(storetest.Always(storetest.Fail(nil)))
 		start := time.Now()
-		if err := l.Close(t.Context()); err == nil || errors.Is(err, quorum.ErrNoQuorum) {
-			t.Errorf("%v, want the store that did not acknowledge", err)
+		if err := l.Close(t.Context()); err != nil {
+			t.Errorf("Close = %v, although the lock is free", err)
 		}
 		within(t, "Close", time.Since(start), 0, 1100*time.Millisecond)
 	})

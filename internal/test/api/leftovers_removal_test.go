@@ -213,7 +213,7 @@ func TestAbandonedReleaseDoesNotEndALeaseThatWasResumedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := remoteServers(3)
 		p, other := newLinkedProcess(t, servers), newLinkedProcess(t, servers)
-		data, err := must(t, other.Locker, "k").Marshal()
+		data, err := mustReusable(t, other.Locker).Marshal()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -100,10 +100,10 @@ func TestMarginOfALease(t *testing.T) {
 		elect        bool
 		want         time.Duration // Remaining, with a drift allowance of zero; 0 if the call is invalid
 	}{
-		"none by default":              {want: 15 * s},
+		"Do":                           {want: 12 * s},
 		"call":                         {call: options{margin(5 * s)}, want: 10 * s},
 		"Locker":                       {locker: options{margin(5 * s)}, want: 10 * s},
-		"zero overrides the Locker":    {locker: options{margin(5 * s)}, call: options{margin(0)}, want: 15 * s},
+		"zero overrides the Locker":    {locker: options{margin(5 * s)}, call: options{margin(0)}, want: 12 * s},
 		"negative":                     {call: options{margin(-1), ttl(10 * s)}, want: 8 * s},
 		"negative keeps the Locker's":  {locker: options{margin(5 * s)}, call: options{margin(-1)}, want: 10 * s},
 		"Locker's with a short TTL":    {locker: options{margin(5 * s)}, call: options{ttl(3 * s)}, want: 2 * s},
@@ -131,6 +131,39 @@ func TestMarginOfALease(t *testing.T) {
 				if invalid := c.want == 0; left != c.want || (invalid && !errors.Is(err, quorum.ErrInvalidOption)) || (!invalid && err != nil) {
 					t.Errorf("got %v and %v, want %v", left, err, c.want)
 				}
+			})
+		})
+	}
+}
+
+func TestFunctionStopsBeforeItsLockPassesOn(t *testing.T) {
+	for name, run := range lockRunners {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				links, stopped := b.view(), make(chan struct{})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				go run(ctx, b.lockerOn(links), func(ctx context.Context, _ *quorum.Lease) error { // exits with ctx
+					<-ctx.Done()
+					time.Sleep(2 * time.Second)
+					close(stopped)
+					return nil
+				})
+				time.Sleep(6 * time.Second)
+				links.down(0, 1, 2)
+				lease := must(t, b.locker(), "k")
+				select {
+				case <-stopped:
+				default:
+					t.Error("the lock passed on while the function was stopping")
+				}
+				if left := lease.Remaining(); left < 14*time.Second {
+					t.Errorf("a lease from Acquire has %v left, want no margin", left)
+				}
+				<-stopped
+				links.up(0, 1, 2)
+				cancel()
+				time.Sleep(time.Minute)
 			})
 		})
 	}

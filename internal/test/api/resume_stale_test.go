@@ -16,7 +16,7 @@ func TestDelayedRequestsDoNotReviveALeaseThatHadASuccessor(t *testing.T) {
 		b.allowHandovers()
 		ranked, arrival := b.queryOrder("k"), time.Now().Add(delay)
 		b.inject(storetest.Always(storetest.LateApply(delay, storetest.ErrSpoiled)), ranked[0])
-		first := must(t, b.locker(), "k", quorum.TTL(10*time.Second))
+		first := mustReusable(t, b.locker(), quorum.TTL(10*time.Second))
 		b.heal(ranked[0])
 		time.Sleep(delay - 15*time.Second)
 		b.inject(storetest.Always(refuseConnection), ranked[0], ranked[1])

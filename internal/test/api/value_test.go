@@ -609,3 +609,11 @@ func TestFailedReadOfALaterHolderDoesNotReplaceASuccessfulWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestSetValueCannotReplaceTheHistoryOfAJob(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		if err := must(t, b.locker(), "job#once").SetValue(t.Context(), "text"); !errors.Is(err, quorum.ErrInvalidKey) {
+			t.Errorf("SetValue = %v, want ErrInvalidKey", err)
+		}
+	})
+}

@@ -1,0 +1,136 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+type heldLock interface {
+	Context() context.Context
+	Release(context.Context) error
+}
+
+func TestCloseGivesAHolderTimeToStop(t *testing.T) {
+	const s, never = time.Second, time.Hour
+	lease := func(options ...quorum.Option) func(*testing.T, *quorum.Locker) (heldLock, error) {
+		return func(t *testing.T, l *quorum.Locker) (heldLock, error) { return l.Acquire(t.Context(), "k", options...) }
+	}
+	group := func(t *testing.T, l *quorum.Locker) (heldLock, error) {
+		return l.AcquireAll(t.Context(), []string{"j", "k"})
+	}
+	for name, c := range map[string]struct {
+		acquire                 func(*testing.T, *quorum.Locker) (heldLock, error)
+		stopping, timeout, want time.Duration
+	}{
+		"lease":          {lease(), s, never, s},
+		"group":          {group, s, never, s},
+		"no release":     {lease(), never, never, 3 * s},
+		"long margin":    {lease(quorum.Margin(5 * s)), never, never, 5 * s},
+		"short deadline": {lease(), never, 2 * s, s},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker()
+				held, err := c.acquire(t, l)
+				if err != nil {
+					t.Fatal(err)
+				}
+				var all sync.WaitGroup
+				defer all.Wait()
+				all.Go(func() {
+					<-held.Context().Done()
+					time.Sleep(c.stopping)
+					if err := held.Release(t.Context()); !errors.Is(err, quorum.ErrLost) {
+						t.Errorf("Release = %v, want ErrLost", err)
+					}
+				})
+				b.settle()
+				start := time.Now()
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				for range 2 {
+					all.Go(func() {
+						if err := l.Close(ctx); err != nil {
+							t.Errorf("Close: %v", err)
+						}
+						within(t, "Close", time.Since(start), c.want, c.want)
+					})
+				}
+				must(t, b.locker(), "k")
+				within(t, "the handover", time.Since(start), c.want, c.want+100*time.Millisecond)
+				if len(b.eventsOf(quorum.EventLost)) == 0 {
+					t.Error("no event has reported the loss")
+				}
+			})
+		})
+	}
+}
+
+func TestCloseDoesNotWaitForItsCallerOrAHolderWithoutAContext(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		l := b.locker()
+		must(t, l, "other")
+		start := time.Now()
+		if err := l.Close(must(t, l, "k").Context()); err != nil {
+			t.Errorf("Close: %v", err)
+		}
+		within(t, "Close", time.Since(start), 0, 0)
+		b.checkEmpty("k")
+		b.checkEmpty("other")
+	})
+}
+
+func TestCloseWithoutADeadlineKeepsTheLockOfARunningFunction(t *testing.T) {
+	const stopping = 40 * time.Second
+	for name, run := range lockRunners {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 3, func(t *testing.T, b *bed) {
+				l := b.locker()
+				var all sync.WaitGroup
+				defer all.Wait()
+				all.Go(func() {
+					_ = run(t.Context(), l, func(ctx context.Context, _ *quorum.Lease) error {
+						<-ctx.Done()
+						time.Sleep(stopping)
+						return nil
+					})
+				})
+				b.settle()
+				start := time.Now()
+				all.Go(func() {
+					if err := l.Close(t.Context()); err != nil {
+						t.Errorf("Close: %v", err)
+					}
+				})
+				must(t, b.locker(), "k")
+				within(t, "the handover", time.Since(start), stopping, stopping+time.Second)
+			})
+		})
+	}
+}
+
+func TestJobThatOutlastsCloseDuringAChangeIsRecorded(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, otherStores}
+		l, result := r.client(), make(chan error, 1)
+		go func() { // exits when the job has stopped
+			result <- l.Once(t.Context(), "job", "1", func(ctx context.Context, _ *quorum.Lease) error {
+				<-ctx.Done()
+				time.Sleep(40 * time.Second)
+				return nil
+			})
+		}()
+		time.Sleep(time.Second)
+		go l.Close(t.Context()) // exits with the job
+		time.Sleep(20 * time.Second)
+		r.advance(0, quorum.ChangeDone)
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}
