@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -113,6 +114,9 @@ func (k *call) drawOptions() {
 	}
 }
 
+// functionWorkloads run a function under a lock.
+var functionWorkloads = []feature{workDo, workElect, workOnce, workPartition, workFlight}
+
 // marginOf returns the approximate margin of a new lease of the call.
 func (k *call) marginOf(lease *quorum.Lease) time.Duration {
 	switch {
@@ -120,7 +124,7 @@ func (k *call) marginOf(lease *quorum.Lease) time.Duration {
 		return margin
 	case k.noRenew:
 		return 0
-	case k.workload == workElect || k.workload == workPartition:
+	case slices.Contains(functionWorkloads, k.workload):
 		return lease.Remaining() * 26 / 100 // a fifth of the TTL, which includes the drift allowance
 	}
 	return 0
