@@ -252,8 +252,6 @@ class Store:
             if problem:
                 self._warn("excluded from voting: " + problem)
                 raise Unsafe(f"store {self.name}: {problem}")
-            if not info["run_id"].strip("0"):
-                self._warn("the run_id is all zeros, so a failover can go unnoticed and give a lock to two holders; use another server")
             self._load_scripts(connection, info["run_id"], int(info.get("redis_version", "0").split(".")[0]))
             self.run_id = info["run_id"]
             return connection
@@ -282,8 +280,8 @@ class Store:
         mode = info.get("redis_mode") or info.get("server_mode")  # Valkey uses the second name
         if mode in ("cluster", "sentinel"):
             return f"the server runs in {mode} mode; use a standalone server"
-        if not info.get("run_id", "").isalnum():
-            return "INFO shows no run_id, so restarts cannot be detected; use another server"
+        if not info.get("run_id", "").strip("0").isalnum():
+            return "the run_id in INFO is missing or all zeros, so restarts and failovers cannot be detected; use another server"
         return None if self.never_full else self._eviction_problem(connection, info)
 
     def _eviction_problem(self, connection: _Connection, info: dict[str, str]) -> str | None:
@@ -297,10 +295,9 @@ class Store:
             limit, policy = limit or config.get("maxmemory"), policy or config.get("maxmemory-policy")
         if limit == "0" or policy == "noeviction":
             return None
-        if policy or info.get("evicted_keys", "0") != "0":
+        if policy:
             return "the server may evict locks when its memory is full; set maxmemory-policy to noeviction"
-        self._warn("the server hides its eviction policy; make sure that it is noeviction, then add never_full=true to the DSN")
-        return None
+        return "the server hides its maxmemory-policy; confirm with your provider that it is noeviction, then add never_full=true to the DSN"
 
     def _load_scripts(self, connection: _Connection, run_id: str, version: int) -> None:
         formats = json.loads((HERE / "redis.json").read_text("utf-8"))

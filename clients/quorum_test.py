@@ -102,16 +102,17 @@ class ServerChecks(unittest.TestCase):
             safe + "server_mode:cluster": "rejected",
             safe + "redis_mode:cluster": "rejected",
             safe + "run_id:": "rejected",
-            safe + "run_id:0": "warned",
-            safe + "run_id:" + "0" * 40: "warned",
+            safe + "run_id:0": "rejected",
+            safe + "run_id:" + "0" * 40: "rejected",
             safe + "run_id:0a0": "accepted",
             "server_mode:sentinel": "rejected",
             "maxmemory:0 maxmemory_policy:volatile-lru": "accepted",
             "maxmemory:8 maxmemory_policy:volatile-lru": "rejected",
             "maxmemory_policy:volatile-lru": "rejected",
             "maxmemory_policy:noeviction": "accepted",
-            "evicted_keys:0": "warned",
-            "evicted_keys:3": "rejected",
+            "": "rejected",
+            "maxmemory:8": "rejected",
+            "maxmemory:0": "accepted",
         }.items():
             with self.subTest(info):
                 self.assertEqual(self.verdict(info), want)
@@ -120,7 +121,8 @@ class ServerChecks(unittest.TestCase):
         self.assertEqual(self.verdict("", ["maxmemory", "8", "maxmemory-policy", "volatile-lru"]), "rejected")
         self.assertEqual(self.verdict("", ["maxmemory", "8", "maxmemory-policy", "noeviction"]), "accepted")
 
-    def test_never_full_permits_an_evicting_policy(self) -> None:
+    def test_never_full_permits_an_evicting_or_hidden_policy(self) -> None:
+        self.assertEqual(self.verdict("", dsn="redis://h?never_full=true"), "accepted")
         self.assertEqual(self.verdict("maxmemory_policy:volatile-lru", dsn="redis://h?never_full=true"), "accepted")
 
 

@@ -21,7 +21,6 @@ import (
 // If a signature changed, doctor would silently omit the store's hints.
 var (
 	_ setupHinter    = (*pgstore.Store)(nil)
-	_ setupHinter    = (*redisstore.Store)(nil)
 	_ handoverHinter = (*pgstore.Store)(nil)
 	_ handoverHinter = (*redisstore.Store)(nil)
 )

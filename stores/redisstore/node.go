@@ -58,7 +58,7 @@ func (s *Store) serverID(scripts *scriptSet) string {
 	switch {
 	case s.cluster != nil:
 		return *s.nodeIDs.Load()
-	case scripts.runID == unknownRunID, scripts.runID == miniredisRunID:
+	case s.isPlaceholder(scripts.runID), scripts.runID == miniredisRunID:
 		return ""
 	}
 	return scripts.runID

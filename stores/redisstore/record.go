@@ -201,10 +201,6 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	if err != nil {
 		return s.member.Unsent(err)
 	}
-	hidesFailovers := s.runID == "" && slices.ContainsFunc(named.runIDs, isZeroRunID)
-	if o.Fresh && s.guard && hidesFailovers { // a deployment that already uses the server keeps working
-		return s.member.Unsent(fmt.Errorf("%w: %s", quorum.ErrUnsupported, zeroRunIDProblem))
-	}
 	var ps []*partition
 	var args [][]any
 	for i := range s.partitions {

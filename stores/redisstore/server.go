@@ -22,7 +22,6 @@ type serverInfo struct {
 	cachedScripts  int
 	evictionPolicy string
 	maxMemory      string     // in bytes; "0" means no limit
-	evictedKeys    int        // read only if INFO hides the eviction settings
 	durability     durability // read only with Durable
 }
 
@@ -32,17 +31,11 @@ const noEviction = "noeviction"
 // unknownRunID stands in for the run ID of a server that reports none.
 const unknownRunID = "unknown"
 
-// isZeroRunID reports whether a run ID is a placeholder that never changes. Such an ID stays in the
-// scripts and the record, because stored records contain it.
-func isZeroRunID(id string) bool { return id != "" && strings.Trim(id, "0") == "" }
-
-const (
-	runIDRemedy = "use another server, or accept two holders after a restart " +
-		"with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go)"
-	zeroRunIDProblem = "the server's run_id is all zeros, so restarts and failovers cannot be detected; " + runIDRemedy
-	zeroRunIDAdvice  = "the server's run_id is all zeros, so a failover goes unnoticed and can give a lock two holders " +
-		"with the same fencing token; move the locks to another server"
-)
+// isPlaceholder reports whether a server's run ID is missing or all zeros, so that it is the same for
+// every process. Zeros stay in the scripts and the record, because stored records contain them.
+func (s *Store) isPlaceholder(runID string) bool {
+	return s.runID == "" && (runID == unknownRunID || strings.Trim(runID, "0") == "")
+}
 
 // readServerInfo queries the server, normally in one round trip.
 func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, error) {
@@ -86,17 +79,15 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	return info, nil
 }
 
-// readHiddenEviction looks elsewhere for the eviction settings that INFO omits. The server
-// may reject either command.
+// readHiddenEviction looks in the configuration for the eviction settings that INFO omits. The server
+// may reject the command.
 func (i *serverInfo) readHiddenEviction(ctx context.Context, tx *redis.Tx) error {
-	pipe := tx.Pipeline()
-	stats, config := pipe.Info(ctx, "stats"), pipe.ConfigGet(ctx, "maxmemory*")
-	if _, err := pipe.Exec(ctx); !responded(err) {
+	config, err := tx.ConfigGet(ctx, "maxmemory*").Result()
+	if !responded(err) {
 		return err
 	}
-	i.evictionPolicy = cmp.Or(i.evictionPolicy, config.Val()["maxmemory-policy"])
-	i.maxMemory = cmp.Or(i.maxMemory, config.Val()["maxmemory"])
-	i.evictedKeys = infoNumber(stats.Val(), "evicted_keys")
+	i.evictionPolicy = cmp.Or(i.evictionPolicy, config["maxmemory-policy"])
+	i.maxMemory = cmp.Or(i.maxMemory, config["maxmemory"])
 	return nil
 }
 
@@ -107,19 +98,22 @@ const neverFullHint = "never_full=true (DSN) or redisstore.NeverFull (Go)"
 
 // checkServer returns [quorum.ErrUnsupported] if the server cannot keep the store's guarantees.
 func (s *Store) checkServer(info *serverInfo) error {
-	const remedy = "set it to noeviction or, if memory never fills up, use " + neverFullHint
 	var problem string
 	switch evicts := info.mayEvict() && !s.neverFull; {
 	case info.mode == "sentinel":
 		problem = isSentinel
 	case info.mode == "cluster" && s.cluster == nil:
 		problem = inCluster
-	case info.runID == unknownRunID && s.guard:
-		problem = "INFO has no run_id, so restarts cannot be detected; " + runIDRemedy + "; for an in-process test server, use redisstore.RunID"
-	case evicts && info.evictionPolicy != "":
-		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; " + remedy
-	case evicts && info.evictedKeys > 0:
-		problem = "the server has evicted keys and hides its maxmemory-policy; " + remedy
+	case s.isPlaceholder(info.runID) && s.guard:
+		problem = "the run_id in INFO is missing or all zeros, so restarts and failovers cannot be detected; use another server, " +
+			"or accept two holders after a restart with vote_after_restart=true (DSN) or redisstore.VoteAfterRestart (Go); " +
+			"for an in-process test server, use redisstore.RunID"
+	case evicts && info.evictionPolicy == "":
+		problem = "the server hides its maxmemory-policy, so it may evict locks; confirm with your provider that the policy " +
+			"is noeviction, then use " + neverFullHint
+	case evicts:
+		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; set it to noeviction or, " +
+			"if memory never fills up, use " + neverFullHint
 	default:
 		return nil
 	}
@@ -160,24 +154,15 @@ func (s *Store) Advice() []string {
 		all = append(all, "the client ignores context deadlines, so an unresponsive server blocks a request until "+
 			"ReadTimeout; set ContextTimeoutEnabled")
 	}
-	return append(all, s.Hints()...)
-}
-
-// Hints returns the part of [Store.Advice] that quorum doctor shows without failing.
-// An initialized server whose run ID is all zeros grants locks, although its restarts cannot be detected.
-func (s *Store) Hints() []string {
-	if info := s.server.Load(); info != nil && !info.embedded && isZeroRunID(info.runID) {
-		return []string{zeroRunIDAdvice}
-	}
-	return nil
+	return all
 }
 
 func (s *Store) serverAdvice(info *serverInfo) (all []string) {
 	switch {
 	case s.neverFull || info.evictionPolicy == noEviction:
 	case info.evictionPolicy == "":
-		all = append(all, "the server does not report its maxmemory-policy; any policy other than noeviction can give a lock "+
-			"two holders; check it with your provider, then use "+neverFullHint)
+		all = append(all, "the server does not report its maxmemory-policy; once maxmemory is set, it is rejected because "+
+			"it may evict locks; confirm with your provider that the policy is noeviction, then use "+neverFullHint)
 	default:
 		all = append(all, "maxmemory-policy is "+info.evictionPolicy+": once maxmemory is set, a full server evicts locks and "+
 			"their fencing tokens; set it to noeviction")
@@ -185,8 +170,8 @@ func (s *Store) serverAdvice(info *serverInfo) (all []string) {
 	if unmet := info.durability.unmet; len(unmet) > 0 {
 		all = append(all, "durable has no effect, so a restart causes a quarantine: "+strings.Join(unmet, "; "))
 	}
-	if info.runID == unknownRunID {
-		all = append(all, "the server reports no run_id, so fencing tokens can repeat after a restart, and a duplicate "+
+	if s.isPlaceholder(info.runID) {
+		all = append(all, "the server's run_id is missing or all zeros, so fencing tokens can repeat after a restart, and a duplicate "+
 			"server in the quorum cannot be detected")
 	}
 	return all

@@ -75,37 +75,31 @@ func TestServerThatHidesEvictionSettings(t *testing.T) {
 	wantUnsupported(t, store(t, renamingInfo(t, addr, "maxmemory", "hidden")), "volatile-lru")
 
 	c := renamingInfo(t, addr, both, "hidden")
-	s := store(t, c)
+	wantUnsupported(t, store(t, c), "never_full=true")
+	s := store(t, c, redisstore.NeverFull())
 	declareNew(t, s)
 	mustAcquire(t, s, request("k", owner()))
-	wantAdvice(t, s, "does not report its maxmemory-policy")
-	for i := range 200 {
-		mustDo(t, c, "set", i, strings.Repeat("x", 64<<10), "ex", 600)
-	}
-	wantUnsupported(t, store(t, c), "has evicted keys")
-	mustAcquire(t, store(t, c, redisstore.NeverFull()), request("other", owner()))
+
+	unlimited := store(t, renamingInfo(t, testserver.Redis(t, withoutCommand("CONFIG")).Addr, "maxmemory_policy", "hidden"))
+	declareNew(t, unlimited)
+	wantAdvice(t, unlimited, "does not report its maxmemory-policy")
 }
 
-func TestZeroRunIDPreventsInitButNotContinuedUse(t *testing.T) {
+func TestServerWithZeroRunIDNeedsVoteAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := client(t, testserver.Redis(t).Addr)
 	c.AddHook(infoEditor{func(...string) {}, regexp.MustCompile(`(?s)redis_version:\S+(.*run_id:)\w+`), "redis_version:7.1${1}0"})
 	if testserver.RedisMajor(t) < 7 {
 		t.Skip("the scripts for earlier versions read the real run ID")
 	}
-	s := store(t, c)
-	if err := acceptance.Locker(t, s).Init(t.Context()); !errors.Is(err, quorum.ErrUnsupported) || !contains(err.Error(), "all zeros") {
-		t.Errorf("Init = %v, want ErrUnsupported that mentions the run ID", err)
-	}
+	declareNew(t, store(t, c, redisstore.RunID("0"))) // the server is already in use with that ID
+	wantUnsupported(t, store(t, c), "vote_after_restart=true")
 
-	mustDo(t, c, "flushall")
-	declareNew(t, store(t, c, redisstore.RunID("0"))) // creates a record with that ID
-	used := store(t, c)
-	mustAcquire(t, used, request("k", owner()))
-	wantAdvice(t, used, "all zeros")
-	if tolerated := used.Hints(); len(tolerated) != 1 || !contains(tolerated[0], "all zeros") {
-		t.Errorf("Hints = %q, want the warning about the run ID", tolerated)
+	s := store(t, c, redisstore.VoteAfterRestart())
+	if g := mustAcquire(t, s, request("k", owner())); g.Server != "" {
+		t.Errorf("server ID %q would make all such servers look like one", g.Server)
 	}
+	wantAdvice(t, s, "run_id")
 }
 
 func TestServerSettingsAreRecheckedByRunningClient(t *testing.T) {
