@@ -132,11 +132,11 @@ func (b *scriptBatch) distribute() {
 }
 
 // rejectedForOneCall reports whether the server rejected a batch, without effect, for a reason that
-// may not apply to each call: releases succeed when memory is full, an ACL may allow only some
-// keys, and individual calls create a missing record.
+// may not apply to each call: releases succeed when memory is full, and an ACL may allow only
+// some keys.
 func rejectedForOneCall(err error) bool {
 	deniedBeforeRunning := redis.HasErrorPrefix(err, "NOPERM") && !strings.Contains(err.Error(), "script: ")
-	return redis.HasErrorPrefix(err, noRecord) || hasCode(err.Error(), "OOM") || deniedBeforeRunning
+	return hasCode(err.Error(), "OOM") || deniedBeforeRunning
 }
 
 // errNotInBatch is the error of a call whose context was done before it could be resent individually.

@@ -427,150 +427,26 @@ func infoOf(t *testing.T, c *redis.Client, section, field string) string {
 	return ""
 }
 
-// The test checks when a server without a record can prove that none of its votes is still held.
-// All of the store's data is deleted after each use.
-func TestUnusedServerDetection(t *testing.T) {
+func TestReadOnlyRequestsCreateNoRecord(t *testing.T) {
 	t.Parallel()
-	do := func(args ...any) func(*testing.T, *redis.Client) {
-		return func(t *testing.T, c *redis.Client) {
-			t.Helper()
-			if err := c.Do(t.Context(), args...).Err(); err != nil {
-				t.Fatal(err)
-			}
-		}
+	c := client(t, testserver.Redis(t).Addr)
+	s := store(t, c)
+	state, err := s.Inspect(t.Context(), request("k", owner()))
+	if err != nil || !state.Quarantine || state.Time.IsZero() || state.Server == "" {
+		t.Errorf("Inspect = %+v (%v)", state, err)
 	}
-	use := func(t *testing.T, c *redis.Client) {
-		t.Helper()
-		s := store(t, c)
-		declareNew(t, s)
-		mustAcquire(t, s, request("k", owner()))
+	if sets, err := s.Serves(t.Context(), request("", quorum.Owner{})); err != nil || len(sets) > 0 {
+		t.Errorf("Serves = %v (%v)", sets, err)
 	}
-	inspect := func(t *testing.T, c *redis.Client) {
-		t.Helper()
-		s := store(t, c)
-		state, err := s.Inspect(t.Context(), request("k", owner()))
-		if err != nil || !state.Quarantine || state.Time.IsZero() || state.Server == "" {
-			t.Errorf("Inspect = %+v (%v)", state, err)
-		}
-		if sets, err := s.Serves(t.Context(), request("", quorum.Owner{})); err != nil || len(sets) > 0 {
-			t.Errorf("Serves = %v (%v)", sets, err)
-		}
-		if keys := keysOf(t, c); len(keys) > 0 {
-			t.Errorf("read-only requests created the keys %q", keys)
-		}
-	}
-	for _, tc := range []struct {
-		name   string
-		up     time.Duration // 11 minutes if 0
-		maxTTL time.Duration // a minute if 0
-		acts   []func(*testing.T, *redis.Client)
-		want   bool
-	}{
-		{name: "new", want: true},
-		{name: "MaxTTL of an hour", up: 61 * time.Minute, maxTTL: time.Hour, want: true},
-		{name: "only inspected", acts: []func(*testing.T, *redis.Client){inspect}, want: true},
-		{name: "inspected by a read-only user", acts: []func(*testing.T, *redis.Client){
-			do("ACL", "SETUSER", "reader", "on", "nopass", "~*", "+@read", "+evalsha", "+script|load", "+watch", "+unwatch", "+info", "+time"),
-			func(t *testing.T, c *redis.Client) {
-				reader := redis.NewClient(&redis.Options{Addr: c.Options().Addr, Username: "reader", Password: "-", MaxRetries: -1})
-				defer reader.Close()
-				inspect(t, reader)
-				if _, err := store(t, reader).ReadStep(t.Context(), request("", quorum.Owner{})); err == nil {
-					t.Error("a read-only user created a record")
-				}
-			},
-		}, want: true},
-		{name: "EVALSHA of an unknown script", acts: []func(*testing.T, *redis.Client){func(t *testing.T, c *redis.Client) {
-			if err := c.EvalSha(t.Context(), strings.Repeat("a", 40), nil).Err(); !redis.HasErrorPrefix(err, "NOSCRIPT") {
-				t.Error(err)
-			}
-		}}, want: true},
-		{name: "just started", up: 9 * time.Minute},
-		{name: "uptime below MaxTTL", up: 59 * time.Minute, maxTTL: time.Hour},
-		{name: "implausibly long uptime", up: 400 * 24 * time.Hour},
-		{name: "another program's script", acts: []func(*testing.T, *redis.Client){do("EVAL", "return 1", 0)}},
-		{name: "another program's function", acts: []func(*testing.T, *redis.Client){
-			do("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)"), do("FCALL", "f", 0),
-		}},
-		{name: "FLUSHALL", acts: []func(*testing.T, *redis.Client){use, do("FLUSHALL")}},
-		{name: "SCRIPT FLUSH", acts: []func(*testing.T, *redis.Client){use, do("FLUSHALL"), do("SCRIPT", "FLUSH")}},
-		{name: "CONFIG RESETSTAT", acts: []func(*testing.T, *redis.Client){use, do("FLUSHALL"), do("CONFIG", "RESETSTAT")}},
-		{name: "DEL", acts: []func(*testing.T, *redis.Client){use, do("DEL", "{quorum}:record")}},
-		{name: "eviction", acts: []func(*testing.T, *redis.Client){use, func(t *testing.T, c *redis.Client) {
-			do("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "1")(t, c)
-			await(t, "all keys to be evicted", func() bool {
-				_ = c.Set(t.Context(), "more", "x", 0).Err() // rejected once nothing is left to evict
-				return c.DBSize(t.Context()).Val() == 0
-			})
-			do("CONFIG", "SET", "maxmemory", "0")(t, c)
-		}}},
-		{name: "promoted replica", acts: []func(*testing.T, *redis.Client){func(t *testing.T, c *redis.Client) {
-			primary := testserver.Redis(t)
-			do("SET", "copied", "1")(t, client(t, primary.Addr))
-			do("REPLICAOF", testserver.Host(), primary.Addr[len(testserver.Host())+1:])(t, c)
-			await(t, "replication", func() bool { return c.Exists(t.Context(), "copied").Val() == 1 })
-			do("REPLICAOF", "NO", "ONE")(t, c)
-		}}},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			node, clock := stoppedRedis(t, testserver.RedisConfig("repl-diskless-sync-delay 0"))
-			c := client(t, node.Addr)
-			for _, act := range tc.acts {
-				act(t, c)
-			}
-			up := tc.up
-			if up == 0 {
-				up = 11 * time.Minute
-			}
-			clock.Advance(up)
-			await(t, "the server to report the new uptime", func() bool { return infoOf(t, c, "server", "uptime_in_seconds") == strconv.Itoa(int(up.Seconds())) })
-			r := request("", quorum.Owner{})
-			if tc.maxTTL > 0 {
-				r.MaxTTL = tc.maxTTL
-			}
-			checkUnused(t, store(t, c), r, tc.want)
-		})
+	if keys := keysOf(t, c); len(keys) > 0 {
+		t.Errorf("read-only requests created the keys %q", keys)
 	}
 }
 
-// checkUnused checks whether a store reports being unused, and that only such a store leaves its
-// quarantine early.
-func checkUnused(t *testing.T, s *redisstore.Store, r quorum.Request, want bool) {
-	t.Helper()
-	for range 2 { // the result is stored in the record
-		step, err := s.ReadStep(t.Context(), r)
-		if err != nil || step.Unused != want || step.Quarantine == "" || step.Over {
-			t.Fatalf("ReadStep = %+v, %v; want Unused = %v", step, err, want)
-		}
-		if err := s.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Alone: true}); quorum.OutcomeOf(err) != quorum.OutcomeQuarantined {
-			t.Errorf("early Raise = %v, want a rejection", err)
-		}
-	}
-	step, _ := s.ReadStep(t.Context(), r)
-	err := s.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Alone: true, Unused: true})
-	if !want {
-		wantOutcome(t, err, quorum.OutcomeQuarantined)
-		return
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	q := request("k", owner())
-	q.MaxTTL = r.MaxTTL
-	mustAcquire(t, s, q)
-	if step, err = s.ReadStep(t.Context(), r); err != nil || step.Unused || step.Quarantine != "" {
-		t.Errorf("ReadStep after a vote = %+v, %v; want neither Unused nor a quarantine", step, err)
-	}
-}
-
-// The first calls of all goroutines share one batch.
-func TestUnusedServerWithConcurrentFirstCalls(t *testing.T) {
+func TestFirstBatchStartsTheQuarantine(t *testing.T) {
 	t.Parallel()
-	node, clock := stoppedRedis(t)
-	clock.Advance(time.Hour)
+	node := testserver.Redis(t)
 	c := client(t, node.Addr)
-	await(t, "the server to report the new uptime", func() bool { return infoOf(t, c, "server", "uptime_in_seconds") == "3600" })
 	b := &batchFixture{t: t, node: node, client: c, store: store(t, c), r: request("", owner())}
 	if _, err := b.store.Inspect(t.Context(), b.named("k")); err != nil { // starts a worker
 		t.Fatal(err)
@@ -582,27 +458,6 @@ func TestUnusedServerWithConcurrentFirstCalls(t *testing.T) {
 		}
 	}
 	b.together(acquire("a"), acquire("b"))
-	checkUnused(t, b.store, request("", quorum.Owner{}), true)
-}
-
-// The server restarts with a record that marks it as unused.
-func TestRestartClearsUnusedStatus(t *testing.T) {
-	t.Parallel()
-	node, clock := stoppedRedis(t, testserver.RedisConfig("appendonly yes", "appendfsync always"))
-	clock.Advance(time.Hour)
-	c := client(t, node.Addr)
-	await(t, "the server to report the new uptime", func() bool { return infoOf(t, c, "server", "uptime_in_seconds") == "3600" })
-	s := store(t, c)
-	if step, err := s.ReadStep(t.Context(), request("", quorum.Owner{})); err != nil || !step.Unused {
-		t.Fatalf("ReadStep before the restart = %+v, %v; want Unused", step, err)
-	}
-	clock.Advance(time.Second)
-	node.Restart()
-	await(t, "the client to reconnect", func() bool {
-		_, err := s.ReadStep(t.Context(), request("", quorum.Owner{}))
-		return err == nil
-	})
-	checkUnused(t, s, request("", quorum.Owner{}), false)
 }
 
 // As docs/guide/testing.md states, Init after a flush avoids the quarantine without a new client.

@@ -134,7 +134,7 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 			all.Over = all.Over && f.number(4) == 1
 			all.Left = max(all.Left, time.Duration(f.number(5))*time.Microsecond)
 			overdue = append(overdue, time.Duration(f.number(6))*time.Microsecond)
-			all.Unused = f.number(7) == 1 && !scripts.successor // never true in a cluster
+			all.Unused = f.number(7) == 1 // only for miniredis
 		}
 		if f.err != nil {
 			return quorum.Step{}, s.wrap(readStep, "", f.err)

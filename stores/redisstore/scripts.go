@@ -116,7 +116,6 @@ type scriptSet struct {
 	setID
 	runID          string
 	replicationID  string              // as of the load
-	successor      bool                // this client previously saw another process at the address
 	uploaded       bool                // this client loaded the scripts, rather than assuming that the server has them
 	reconnected    bool                // idle connections were closed after the scripts failed; guarded by node.loading
 	demoted        atomic.Bool         // the server responded with READONLY or MOVED, or checkAddress found a change
@@ -369,7 +368,6 @@ func (s *Store) prepareScripts(ctx context.Context, tx *redis.Tx, id setID, befo
 	missing, promoted := info.cachedScripts < int(scriptCount), false
 	if before != nil {
 		demoted, sameProcess := before.demoted.Load(), before.runID == info.runID
-		scripts.successor = before.successor || !sameProcess
 		missing = missing || !demoted
 		wasReplica := sameProcess && before.replicationID != info.replicationID // a promotion changes the ID
 		promoted = s.guard && demoted && wasReplica

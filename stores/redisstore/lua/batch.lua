@@ -5,7 +5,6 @@
 -- not qualify for the fast path or an earlier call in the batch changed the same lock. No call
 -- therefore reads a vote that this batch has released, so one command at the end can delete all
 -- released votes, which is about 10% cheaper.
-if not got[1] then return redis.error_reply('EMPTY') end -- see no_record in record.lua
 if not steady then return '' end
 local opcodes, replies, changed, released = ARGV[1], {}, {}, {}
 local k = 2

@@ -5,7 +5,7 @@
 --   ARGV[1]  the owner
 --   ARGV[2]  how long the bell stays armed, in milliseconds, or 0 to ring it
 if not KEYS[1] then return redis.error_reply('EMPTY cached') end -- see prelude.lua
-local call, record, turns, line, armed, bell = redis.call, KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
+local call, turns, line, armed, bell = redis.call, KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local owner, life = ARGV[1], ARGV[2]
 local awaits_turn = life ~= '0' and call('HGET', line, owner) and not call('ZSCORE', turns, owner)
 if awaits_turn then
@@ -14,6 +14,4 @@ else
   call('RPUSH', bell, 1)
   call('PEXPIRE', bell, 1000)
 end
--- A server without a record must stay unused; see never_voted in record.lua.
-if not call('GET', record) then return redis.error_reply('EMPTY no record') end
 return 1

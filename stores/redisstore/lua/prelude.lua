@@ -17,8 +17,7 @@ local STEP_TOKENS = 67108864       -- tokens in a step, 2^26
 local STEP_TIME = 300000000        -- a step lasts five minutes
 local TOKEN_LIMIT = 9007199254740992 -- 2^53
 local FLOOR_REACH = 1099511627776 -- maximum distance of a floor above the current step, 2^40
--- EVAL without keys only caches the script, for servers that lack SCRIPT LOAD. The
--- reply is an error so that the server stays unused; see never_voted in record.lua.
+-- EVAL without keys only caches the script, for servers that lack SCRIPT LOAD.
 if not KEYS[1] then return redis.error_reply('EMPTY cached') end
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]

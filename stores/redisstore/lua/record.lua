@@ -4,16 +4,14 @@
 -- MAX_TTL of the two configurations is appended. step bounds the counters of all locks, and moved
 -- is when it last advanced. base is the lowest token after a quarantine, and quarantine is its end
 -- time, or 0. lost is 1 if the record was missing, so that its step came from the clock. In that
--- case base holds a marker if the server proved that none of its votes can still be held; see
--- unused.
+-- case base may hold a marker; see unused.
 local head, changed = RECORD_HEAD, false
 local step, moved, base, quarantine, lost = 0, 0, 0, 0, 0
 local far = now + MAX_TTL -- no vote can end later, unless the clock was set back
 local first, second = SET_ID, '-' -- the configurations that the server accepts
 
--- ran_for returns a lower bound of the server's uptime in microseconds, and the INFO output. Votes
--- from before the start expire within MAX_TTL of it. The bound is 0 if INFO cannot be trusted for
--- this purpose:
+-- ran_for returns a lower bound of the server's uptime in microseconds. Votes from before the start
+-- expire within MAX_TTL of it. The bound is 0 if INFO cannot be trusted for this purpose:
 --   - A promoted replica has the record of a server that may have granted votes since.
 --   - A cluster moves records between nodes.
 --   - Resetting the statistics can hide replication.
@@ -33,36 +31,22 @@ local function ran_for(last_change)
   end
   local seconds = tonumber(match(info, 'uptime_in_seconds:(%d+)') or 0) - 2 -- uptime is in whole seconds and may be one too high
   local micros = max(seconds, 0) * 1000000
-  return now - micros >= last_change and micros or 0, info
+  return now - micros >= last_change and micros or 0
 end
 
--- never_voted reports whether a server without a record can prove that none of its votes is still
--- held. Only successful scripts grant votes, and the statistics do not yet include the running
--- script. Votes from before the server's start must have expired. The minimum uptime of ten minutes
--- allows for a clock adjustment after the start, and an uptime above a year indicates that the
--- clock was wrong at the start. miniredis can prove nothing, but it serves only tests, which expect
--- an empty server to be usable; see miniredis.go.
-local function never_voted()
-  if RUN_ID == 'test:miniredis' then return not CLUSTER end
-  local ran, info = ran_for(0)
-  if ran < max(MAX_TTL, 600000000) or ran > 31536000000000 then return false end
-  for _, command in ipairs({'eval', 'evalsha', 'fcall', 'eval_ro', 'evalsha_ro', 'fcall_ro'}) do
-    local calls = match(info, 'cmdstat_' .. command .. ':calls=(%d+)')
-    if calls and calls ~= match(info, 'cmdstat_' .. command .. ':%S*failed_calls=(%d+)') then return false end
-  end
-  return true
-end
+-- An empty server may have replaced one whose votes are still held. Only miniredis skips that
+-- quarantine, because it serves tests, which expect an empty server to be usable; see miniredis.go.
+local starts_unused = RUN_ID == 'test:miniredis' and not CLUSTER
 
--- unused reports whether the record is unchanged since never_voted created it. The marker encodes
--- the end of the quarantine, so that it proves nothing if a client has kept it while starting another
--- quarantine after a restart.
+-- unused reports whether miniredis is still in the quarantine that began with its record. The marker
+-- encodes the end of that quarantine, so that it does not apply to a later one.
 local function mark() return floor(quarantine / 1000) end
-local function unused() return lost == 1 and quarantine > 0 and base == mark() end
+local function unused() return starts_unused and lost == 1 and quarantine > 0 and base == mark() end
 
 -- no_record is the reply of a read-only script that finds no record: the time, and 1 if the server
--- is unused. It is an error because failed scripts do not count as use; see never_voted.
+-- is unused.
 local function no_record()
-  return redis.error_reply(fmt('EMPTY %.0f %d', now, GUARD and never_voted() and 1 or 0))
+  return redis.error_reply(fmt('EMPTY %.0f %d', now, GUARD and starts_unused and 1 or 0))
 end
 
 -- clock_token returns the time as a token. Tokens resume from it after a total data loss.
@@ -114,7 +98,7 @@ local function open(record, any_set)
       vote_above(clock_token())
     elseif record then
       quarantine = far - ran_for(tonumber(m))
-    elseif never_voted() then
+    elseif starts_unused then
       base = mark()
     end
   elseif quarantine > far then -- the clock was set back
