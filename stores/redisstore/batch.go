@@ -87,15 +87,15 @@ func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *re
 	// The strings are copied because calls are reused while go-redis may still hold the command.
 	// Passing pointers avoids an allocation per string.
 	params := make([]string, 0, 4*len(calls))
-	add := func(more ...string) {
-		for _, p := range more {
-			params = append(params, p)
-			args = append(args, &params[len(params)-1])
-		}
+	add := func(c *call, i int) {
+		params = append(params, c.params[i])
+		args = append(args, argument(i, &params[len(params)-1]))
 	}
 	opcodes := make([]byte, 0, maxBatch)
 	for _, c := range calls {
-		add(c.params[:c.paramCount-1]...)
+		for i := range c.paramCount - 1 {
+			add(c, i)
+		}
 		opcodes = append(opcodes, c.opcode)
 	}
 	args[0] = "evalsha"
@@ -104,7 +104,7 @@ func newBatchCommand(ctx context.Context, scripts *scriptSet, calls []*call) *re
 	args[3] = calls[0].record
 	args = append(args, string(opcodes))
 	for _, c := range calls {
-		add(c.params[c.paramCount-1])
+		add(c, c.paramCount-1)
 	}
 	return redis.NewCmd(ctx, args...)
 }

@@ -103,7 +103,7 @@ func (s *Store) newCall(v verb, r *quorum.Request) *call {
 var callPool = sync.Pool{New: func() any { return &call{} }}
 
 // command returns the call's own command.
-func (c *call) command(ctx context.Context) *redis.Cmd {
+func (c *call) command(ctx context.Context) redis.Cmder {
 	if c.verb == linger { // ringNow has prepared it
 		return &c.cmd
 	}
@@ -113,10 +113,22 @@ func (c *call) command(ctx context.Context) *redis.Cmd {
 	}
 	c.args = [len(c.args)]any{"evalsha", c.scripts.sha[c.verb], keyCounts[keys], c.record}
 	for i := range c.paramCount {
-		c.args[4+i] = &c.params[i]
+		c.args[4+i] = argument(i, &c.params[i])
 	}
 	c.cmd = *redis.NewCmd(ctx, c.args[:4+c.paramCount]...) // a copy, so that call and command are one allocation
+	if c.verb == inspect {
+		return secretReply{&c.cmd}
+	}
 	return &c.cmd
+}
+
+// argument returns the command argument for a call's parameter at index i. All parameters but the keys
+// of the vote and the counter contain the owner ID.
+func argument(i int, param *string) any {
+	if i < 2 {
+		return param
+	}
+	return secret{param}
 }
 
 // keyCounts holds preformatted values for the numkeys argument.

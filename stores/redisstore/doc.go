@@ -43,7 +43,8 @@
 //
 // Concurrent calls share round trips, and up to 64 of them share one script call. A batched
 // call that needs the full script, for example because the lock is held, takes a second round
-// trip. Tracing hooks see a shared round trip without the contexts of its callers.
+// trip. Tracing hooks see a shared round trip without the contexts of its callers. Arguments that
+// contain an owner ID print as "<redacted>", and a command's String omits a reply that contains one.
 //
 // A request of the fast handover waits in the server for at most a quarter of ReadTimeout. If the server
 // is close to maxclients, or if it or a proxy rejects the BLPOP or holds up other connections behind it,

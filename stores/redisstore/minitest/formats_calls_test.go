@@ -2,6 +2,7 @@ package minitest
 
 import (
 	"context"
+	"encoding"
 	"fmt"
 	"strconv"
 	"strings"
@@ -69,8 +70,12 @@ func (c *conversation) ProcessPipelineHook(next redis.ProcessPipelineHook) redis
 func (c *conversation) note(cmd redis.Cmder) {
 	var words []string
 	for _, arg := range cmd.Args() {
-		if p, ok := arg.(*string); ok {
-			arg = *p
+		switch a := arg.(type) {
+		case *string:
+			arg = *a
+		case encoding.BinaryMarshaler:
+			data, _ := a.MarshalBinary()
+			arg = string(data)
 		}
 		words = append(words, fmt.Sprint(arg))
 	}
