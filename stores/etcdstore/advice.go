@@ -14,10 +14,6 @@ import (
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
-// minVersion is the oldest supported version. In earlier versions, a deposed leader could still
-// acknowledge renewals and revoke leases (etcd issue 15247).
-var minVersion = [3]int{3, 5, 13}
-
 // nearlyFullPercent is the percentage of the quota at which the database counts as nearly full.
 const nearlyFullPercent = 80
 
@@ -54,13 +50,18 @@ func (s *Store) loadAdvice() {
 	})
 }
 
-// statusAdvice returns the advice for the status of one member. Versions 3.6.0 to 3.6.11 show the
-// status only to the root role, so for other users it can check only compaction.
-func (s *Store) statusAdvice(ctx context.Context) []string {
-	status, err := repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.StatusResponse, error) {
+// status returns the status of one member.
+func (s *Store) status(ctx context.Context) (*etcdserverpb.StatusResponse, error) {
+	return repeatable(ctx, s, func(ctx context.Context) (*etcdserverpb.StatusResponse, error) {
 		status, err := etcdserverpb.NewMaintenanceClient(s.requester().ActiveConnection()).Status(ctx, &etcdserverpb.StatusRequest{})
 		return status, rpctypes.Error(err)
 	})
+}
+
+// statusAdvice returns the advice for the status of one member. Versions 3.6.0 to 3.6.11 show the
+// status only to the root role, so for other users it can check only compaction.
+func (s *Store) statusAdvice(ctx context.Context) []string {
+	status, err := s.status(ctx)
 	if err == nil {
 		return append(adviceOf(status), s.compactionAdvice(ctx, status.Header.GetRevision())...)
 	}
@@ -108,12 +109,6 @@ func (s *Store) compactionAdvice(ctx context.Context, revision int64) []string {
 
 func adviceOf(status *etcdserverpb.StatusResponse) []string {
 	var all []string
-	var v [3]int
-	_, err := fmt.Sscanf(status.Version, "%d.%d.%d", &v[0], &v[1], &v[2])
-	if err == nil && slices.Compare(v[:], minVersion[:]) < 0 {
-		all = append(all, fmt.Sprintf("in etcd %s, a deposed leader can acknowledge a renewal; upgrade to %d.%d.%d or newer",
-			status.Version, minVersion[0], minVersion[1], minVersion[2]))
-	}
 	switch quota, used := status.DbSizeQuota, status.DbSizeInUse; {
 	case quota == 0 && used >= defaultQuota/100*nearlyFullPercent && used <= defaultQuota:
 		all = append(all, fmt.Sprintf("the database uses %d MiB, and unless --quota-backend-bytes was raised, it rejects all writes, "+

@@ -91,13 +91,12 @@ func TestLabelIsShownAndTheOwnerIsNot(t *testing.T) {
 	}
 }
 
-func TestAdviceReportsVersionQuotaAndAlarms(t *testing.T) {
+func TestAdviceReportsQuotaAndAlarms(t *testing.T) {
 	_, _, s := fresh(t)
 	if all := s.Advice(); len(all) != 0 {
 		t.Errorf("Advice for a new server = %q, want none", all)
 	}
 	for what, status := range map[string]*etcdserverpb.StatusResponse{
-		"3.5.13 or newer":                 {Version: "3.5.12"},
 		"uses 1700 of its 2048 MiB quota": {Version: "3.7.3", DbSizeInUse: 1700 << 20, DbSizeQuota: 2 << 30},
 		"uses 1800 MiB":                   {Version: "3.5.13", DbSizeInUse: 1800 << 20},
 		"raised an alarm: NOSPACE of 1":   {Version: "3.7.3", Errors: []string{"NOSPACE of 1"}},
