@@ -3,11 +3,9 @@ package consulstore
 import (
 	"context"
 	"crypto/rand"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -36,7 +34,7 @@ func (s *Store) server(ctx context.Context) (string, error) {
 
 func (s *Store) readIdentity(ctx context.Context) (string, error) {
 	for {
-		pair, meta, err := s.client.KV().Get(identityKey, s.query(ctx))
+		pair, _, err := s.client.KV().Get(identityKey, s.query(ctx))
 		if err != nil {
 			return "", err
 		}
@@ -45,24 +43,19 @@ func (s *Store) readIdentity(ctx context.Context) (string, error) {
 		}
 		// If another client writes the key first, its value wins.
 		first := &api.KVPair{Key: identityKey, Value: []byte(rand.Text())}
-		if meta.LastIndex <= 1 { // the KV store has never been written to
-			first.Flags = firstKey
-		}
 		if _, _, err := s.client.KV().CAS(first, s.writeOptions(ctx)); err != nil {
 			return "", err
 		}
 	}
 }
 
-// firstKey is set as a flag on [identityKey] if that key was the first write to the KV store. The
-// transaction that creates the first record, under any prefix, removes the flag.
+// firstKey is a flag on [identityKey] by which clients of earlier releases conclude that the cluster
+// has never had a record, and skip its quarantine. The transaction that creates a record, under any
+// prefix, must therefore remove the flag.
 const firstKey = 1
 
-// claimUnused marks a missing record as unused if none of the cluster's votes can still be held.
-// That requires firstKey, which shows that there has never been a record, and servers with a long
-// uptime, because an erased server would have started recently. It returns the operation that
-// removes the flag.
-func (c *call) claimUnused(ctx context.Context, snap *snapshot, rec *model.Record) (*api.TxnOp, error) {
+// removeFirstKey returns the operation that removes the flag, or nil if none is needed.
+func (c *call) removeFirstKey(ctx context.Context, snap *snapshot) (*api.TxnOp, error) {
 	if snap.recordIndex > 0 || c.Verb == request.Release {
 		return nil, nil
 	}
@@ -77,23 +70,5 @@ func (c *call) claimUnused(ctx context.Context, snap *snapshot, rec *model.Recor
 	if err != nil || pair == nil || pair.Flags != firstKey {
 		return nil, err
 	}
-	if !snap.rolledBack && c.hasUptime(ctx, max(10*time.Minute, 2*c.Request.MaxTTL)) {
-		rec.Standing = model.Unused
-	}
 	return &api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVCAS, Key: identityKey, Value: pair.Value, Index: pair.ModifyIndex}}, nil
-}
-
-// hasUptime reports whether all servers have been running for the given time. Consul does not report
-// its clock, so the local one is used; callers allow for it being minutes ahead.
-func (s *Store) hasUptime(ctx context.Context, long time.Duration) bool {
-	health, err := s.client.Operator().AutopilotServerHealth(s.query(ctx))
-	if err != nil { // the ACL token may lack the permission
-		return false
-	}
-	for _, server := range health.Servers {
-		if s.wall().Sub(server.StableSince) < long {
-			return false
-		}
-	}
-	return len(health.Servers) > 0
 }

@@ -15,127 +15,27 @@ import (
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
-// TestClusterProvesItIsUnused checks when a cluster can prove that none of its votes is still held.
-func TestClusterProvesItIsUnused(t *testing.T) {
-	use := func(t *testing.T, c *api.Client) {
-		t.Helper()
-		s := store(t, c)
-		declareNew(t, s)
-		mustAcquire(t, s, voteRequest("k", owner()))
-	}
-	remove := func(prefix string) func(*testing.T, *api.Client) {
-		return func(t *testing.T, c *api.Client) {
-			t.Helper()
-			use(t, c)
-			if _, err := c.KV().DeleteTree(prefix, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	for name, tc := range map[string]struct {
-		up     time.Duration // 11 minutes if 0
-		maxTTL time.Duration // that of voteRequest if 0
-		before func(*testing.T, *api.Client)
-		want   bool
-	}{
-		"new":                       {want: true},
-		"just started":              {up: time.Minute},
-		"uptime below twice MaxTTL": {maxTTL: 6 * time.Minute},
-		"written by another application": {before: func(t *testing.T, c *api.Client) {
-			if _, err := c.KV().Put(&api.KVPair{Key: "other", Value: []byte("x")}, nil); err != nil {
-				t.Fatal(err)
-			}
-		}},
-		"all locks deleted":                  {before: remove("quorum/")},
-		"all locks and the identity deleted": {before: remove("quorum")},
-		"everything deleted":                 {before: remove("")},
-		"only the record deleted":            {before: remove("quorum/:set/record")},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := client(t, testserver.Consul(t).Addr)
-			awaitServerHealth(t, c)
-			if tc.before != nil {
-				tc.before(t, c)
-			}
-			if tc.up == 0 {
-				tc.up = 11 * time.Minute
-			}
-			r := voteRequest("", quorum.Owner{})
-			if tc.maxTTL > 0 {
-				r.MaxTTL = tc.maxTTL
-			}
-			checkUnused(t, c, tc.up, r, tc.want)
-		})
-	}
-}
-
-// TestUnusedDuringConcurrentFirstRequest creates the first record while another client is inspecting the
-// cluster.
-func TestUnusedDuringConcurrentFirstRequest(t *testing.T) {
+// An empty cluster may have replaced one whose votes are still held, however long it has been running.
+func TestIdleClusterDoesNotSkipTheQuarantine(t *testing.T) {
 	t.Parallel()
 	c := client(t, testserver.Consul(t).Addr)
-	awaitServerHealth(t, c)
-	s, other := store(t, c), store(t, c)
-	for _, s := range []*consulstore.Store{s, other} {
-		s.SetWall(func() time.Time { return time.Now().Add(time.Hour) })
-	}
-	s.AfterRead(sync.OnceFunc(func() {
-		if step, err := other.ReadStep(t.Context(), voteRequest("", quorum.Owner{})); err != nil || !step.Unused {
-			t.Errorf("ReadStep = %+v (%v), want unused", step, err)
-		}
-	}))
-	if state, err := s.Inspect(t.Context(), voteRequest("k", quorum.Owner{})); err != nil || !state.Unused {
-		t.Errorf("Inspect = %+v (%v), want unused", state, err)
-	}
-}
-
-// awaitServerHealth waits until a new cluster reports its server's uptime. On a loaded machine,
-// that happens seconds after the leader election.
-func awaitServerHealth(t *testing.T, c *api.Client) {
-	t.Helper()
-	await(t, "the cluster to list its server", func() bool {
+	await(t, "the cluster to report its server's uptime", func() bool {
 		health, err := c.Operator().AutopilotServerHealth(nil)
 		return err == nil && len(health.Servers) > 0
 	})
-}
-
-// checkUnused sends concurrent requests from new clients whose clocks are ahead. An unused store
-// must leave its quarantine immediately.
-func checkUnused(t *testing.T, c *api.Client, ahead time.Duration, r quorum.Request, want bool) {
-	t.Helper()
-	var s *consulstore.Store
-	var all sync.WaitGroup
-	for range 3 {
-		s = store(t, c)
-		s.SetWall(func() time.Time { return time.Now().Add(ahead) })
-		look := r
-		look.Key = "k"
-		if state, err := s.Inspect(t.Context(), look); err != nil || state.Unused != want || !state.Quarantine {
-			t.Errorf("Inspect = %+v (%v), want unused %v", state, err, want)
-		}
-		all.Go(func() {
-			if step, err := s.ReadStep(t.Context(), r); err != nil || step.Unused != want || step.Quarantine == "" || step.Over {
-				t.Errorf("ReadStep = %+v (%v), want unused %v", step, err, want)
-			}
-		})
+	// An earlier release marks the first key of a cluster with this flag.
+	if _, err := c.KV().Put(&api.KVPair{Key: "quorum-server", Value: []byte("id"), Flags: 1}, nil); err != nil {
+		t.Fatal(err)
 	}
-	all.Wait()
+	s, r := store(t, c), voteRequest("", quorum.Owner{})
+	s.SetWall(func() time.Time { return time.Now().Add(time.Hour) })
 	step, err := s.ReadStep(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || step.Unused || step.Quarantine == "" {
+		t.Fatalf("ReadStep = %+v (%v), want an ordinary quarantine", step, err)
 	}
-	err = s.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Alone: true, Unused: true})
-	if !want {
-		wantOutcome(t, err, quorum.OutcomeQuarantined)
-		return
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustAcquire(t, s, voteRequest("k", owner()))
-	if step, err = s.ReadStep(t.Context(), r); err != nil || step.Unused || step.Quarantine != "" {
-		t.Errorf("ReadStep after a vote = %+v (%v), want a voting store", step, err)
+	wantOutcome(t, s.Raise(t.Context(), r, quorum.Raise{Quarantine: step.Quarantine, Alone: true, Unused: true}), quorum.OutcomeQuarantined)
+	if pair, _, err := c.KV().Get("quorum-server", nil); err != nil || pair.Flags != 0 {
+		t.Errorf("the identity is %+v (%v), want no flag", pair, err)
 	}
 }
 

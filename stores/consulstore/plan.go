@@ -57,7 +57,7 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 		}
 		rec.Run = c.quarantineSession.id
 	}
-	claim, err := c.claimUnused(ctx, snap, &rec)
+	removeFlag, err := c.removeFirstKey(ctx, snap)
 	if err != nil {
 		return nil, err
 	}
@@ -74,8 +74,8 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	if err := c.planRecord(ctx, p, &rec, begins); err != nil {
 		return nil, err
 	}
-	if begins && claim != nil {
-		p.ops = append(p.ops, claim)
+	if begins && removeFlag != nil {
+		p.ops = append(p.ops, removeFlag)
 	}
 	recordStays := !p.writes()
 	if state != nil {
