@@ -52,6 +52,9 @@ func explain(err error) (_ error, noEffect bool) {
 	if lacksPermission(err) {
 		err = request.Classify(err, fs.ErrPermission)
 	}
+	if errors.Is(err, errNodeDenied) { // it includes the remedy
+		return err, true
+	}
 	for _, r := range rejections {
 		switch {
 		case !strings.Contains(text, r.text):
@@ -91,8 +94,8 @@ func lacksPermission(err error) bool {
 
 // Advice implements [quorum.Adviser].
 func (s *Store) Advice() (advice []string) {
-	if s.node.denied() {
-		advice = append(advice, nodeAdvice)
+	if s.node.missing() {
+		advice = append(advice, "the store grants no locks: "+nodeProblem)
 	}
 	if s.identityDenied.Load() {
 		advice = append(advice, "the ACL token cannot write the key "+identityKey+", so two stores that point to the same cluster "+

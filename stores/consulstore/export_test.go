@@ -18,7 +18,6 @@ const (
 	StepPeriod, StepMost   = core.StepPeriod, model.FollowMost
 	LockDelay              = lockDelay
 	InboxSlots             = inboxSlots
-	NodeRetry              = nodeRetry
 	MaxTurns               = maxTurns
 	MinStreak              = minStreak
 )

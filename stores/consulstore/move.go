@@ -11,7 +11,7 @@ import (
 )
 
 // A vote moves to a new session if a request needs a longer TTL, or if this client cannot renew the
-// current session: it is unknown, misplaced or not [Store.fresh]. The transaction may be delayed while this
+// current session: it is unknown or not [Store.fresh]. The transaction may be delayed while this
 // or another process keeps renewing the old session. If it were then applied, the vote could end before
 // the time that the last renewal promised.
 //

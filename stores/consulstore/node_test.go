@@ -1,6 +1,7 @@
 package consulstore_test
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"slices"
@@ -12,7 +13,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/acceptance"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
@@ -81,15 +81,7 @@ func voteNode(t *testing.T, c *api.Client, key string) string {
 	return session.Node
 }
 
-// skewedClock is the system clock plus an offset.
-type skewedClock struct {
-	clock.Clock
-	ahead time.Duration
-}
-
-func (c skewedClock) Now() clock.Instant { return c.Clock.Now().Add(c.ahead) }
-
-func TestTokenWithoutNodePermissionWorksAndIsAdvised(t *testing.T) {
+func TestTokenThatCannotUseTheSessionNodeIsRejected(t *testing.T) {
 	t.Parallel()
 	node := testserver.Consul(t, testserver.ConsulTokens(management))
 	admin, restricted := tokenClient(t, node, management), tokenClient(t, node, restrictedToken(t, node, "quorum", "node"))
@@ -111,31 +103,31 @@ func TestTokenWithoutNodePermissionWorksAndIsAdvised(t *testing.T) {
 		}
 		return s
 	}
-	s, held := store(t, restricted), longRequest("held")
-	declareNew(t, s)
-	mustAcquire(t, s, held)
-	cycle(t, s, "next") // leaves a spare session
+	wantRejection := func(s *consulstore.Store) {
+		t.Helper()
+		_, err := s.Acquire(t.Context(), longRequest("k"))
+		wantOutcome(t, err, quorum.OutcomeUndelivered)
+		if !errors.Is(err, quorum.ErrUnsupported) || !strings.Contains(err.Error(), `write on node "quorum-sessions" and session_prefix ""`) {
+			t.Errorf("Acquire = %v, want ErrUnsupported that names the ACL rules", err)
+		}
+	}
+	s := inspected(restricted)
+	wantRejection(s)
 	wantAdvice(s, true)
-	wantAdvice(inspected(restricted), true)
 
 	// One client with the permission registers the node for all others.
 	wantAdvice(inspected(admin), false)
 	wantAdvice(inspected(restricted), false)
-	s.SetClock(skewedClock{clock.System(), consulstore.NodeRetry})
-	mustExtend(t, s, held)
-	mustAcquire(t, s, longRequest("next"))
+	declareNew(t, s)
+	mustAcquire(t, s, longRequest("held"))
 	wantAdvice(s, false)
-	for _, key := range []string{"held", "next"} {
-		if got := voteNode(t, admin, key); got != "quorum-sessions" {
-			t.Errorf("the vote on %q belongs to the node %q, want quorum-sessions", key, got)
-		}
+	if got := voteNode(t, admin, "held"); got != "quorum-sessions" {
+		t.Errorf("the vote belongs to the node %q, want quorum-sessions", got)
 	}
 
 	// A token may also be limited to the sessions of its agent.
 	rules := `key_prefix "quorum" { policy = "write" } session "` + node.Name + `" { policy = "write" }`
-	s = store(t, tokenClient(t, node, createToken(t, node, "local-sessions", rules)))
-	mustAcquire(t, s, longRequest("local"))
-	wantAdvice(s, true)
+	wantRejection(store(t, tokenClient(t, node, createToken(t, node, "local-sessions", rules))))
 }
 
 func TestDeregisteredNodeIsRegisteredAgain(t *testing.T) {

@@ -24,7 +24,6 @@ type session struct {
 	// lossesSeen is that of the checkpoint at creation. A restore may bring back votes that the
 	// session used to hold, so it is not reused afterward: renewing it would keep them alive.
 	lossesSeen int
-	onAgent    bool // it belongs to the agent's node; see node.go
 }
 
 // lockDelay is how long Consul blocks a key after the session that held it has ended. The value is
@@ -43,7 +42,7 @@ func padding(ttl time.Duration) time.Duration {
 // could end it before its TTL.
 func (s *Store) create(ctx context.Context, ttl time.Duration) (_ *session, err error) {
 	made := &session{ttl: ttl, renewed: s.clock.Now(), lossesSeen: s.history.checkpoint().lossesSeen}
-	made.id, made.onAgent, err = s.createSession(ctx, api.SessionEntry{
+	made.id, err = s.createSession(ctx, api.SessionEntry{
 		Name: "quorum " + s.remote.Member.Name, TTL: (ttl + padding(ttl)).String(), Behavior: api.SessionBehaviorDelete, LockDelay: lockDelay,
 	})
 	if err != nil {
@@ -112,7 +111,7 @@ func (s *Store) takeSpare(ttl time.Duration) *session {
 	s.spares.mu.Lock()
 	defer s.spares.mu.Unlock()
 	s.spares.free = slices.DeleteFunc(s.spares.free, func(of *session) bool {
-		return now.Sub(of.renewed) >= of.ttl || of.lossesSeen != lossesSeen || s.misplaced(of)
+		return now.Sub(of.renewed) >= of.ttl || of.lossesSeen != lossesSeen
 	})
 	for i, of := range slices.Backward(s.spares.free) {
 		if of.ttl == ttl {
