@@ -78,6 +78,7 @@ const (
 	sampleCount    = 20
 	sampleInterval = 100 * time.Millisecond
 	samplingLimit  = sampleCount * sampleInterval // limits sampling if a hung server slows down each sample
+	addressTimeout = 5 * time.Second
 )
 
 func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stderr io.Writer) error {
@@ -159,6 +160,9 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 			listed = &displayError{listed, "timed out after " + view.Time(timeout) + "; " + scanTimeoutAdvice}
 		}
 		findings = append(findings, storeFindings(last, restarted, store, members[k], samples[k], listed)...)
+		if text := s.addressProblem(ctx, members[k], samples[k]); text != "" {
+			findings = append(findings, finding{severity: problem, store: store.Name, text: text})
+		}
 		if text := s.handoverHint(ctx, store, members[k]); text != "" {
 			findings = append(findings, hintFinding(store.Name, text))
 		}
@@ -191,6 +195,23 @@ type setupHinter interface {
 type handoverHinter interface {
 	// HandoverHint returns why the handover is slower than it could be, or "". It may query the server.
 	HandoverHint(ctx context.Context) string
+}
+
+// addressChecker is a store that can test whether its address leads to several servers.
+type addressChecker interface {
+	// AddressProblem returns the problem and its remedy, or "". It opens several connections in turn.
+	AddressProblem(ctx context.Context) string
+}
+
+// addressProblem tests the address of a store that has responded to at least one sample.
+func (s *session) addressProblem(ctx context.Context, store quorum.Store, samples []sample) string {
+	checker, ok := quorum.As[addressChecker](store)
+	if !ok || len(samples) == 0 {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, scaled(addressTimeout, s.callLimit))
+	defer cancel()
+	return checker.AddressProblem(ctx)
 }
 
 // hintFinding suggests an optional improvement, which does not affect the exit code.

@@ -23,6 +23,7 @@ var (
 	_ setupHinter    = (*pgstore.Store)(nil)
 	_ handoverHinter = (*pgstore.Store)(nil)
 	_ handoverHinter = (*redisstore.Store)(nil)
+	_ addressChecker = (*redisstore.Store)(nil)
 )
 
 func TestDoctorSortsFindingsBySeverity(t *testing.T) {
@@ -44,6 +45,19 @@ func TestDoctorSortsFindingsBySeverity(t *testing.T) {
 	}
 	if len(findings) < 4 || findings[0].Severity != "problem" || findings[1].Kind != "unreachable" || findings[len(findings)-1].Severity != "ok" {
 		t.Errorf("got %+v", findings)
+	}
+}
+
+func TestDoctorNoticesTwoServersBehindOneAddress(t *testing.T) {
+	servers := []string{testserver.Redis(t).Addr, testserver.Redis(t).Addr}
+	for _, addr := range servers {
+		run(t, "redis://"+addr+"?name=a", "init", "--yes").expect(0)
+	}
+	balancer := testserver.NewProxy(t, servers[0])
+	balancer.Balance(servers...)
+	r := run(t, "redis://"+balancer.Addr+"?name=a", "doctor").output("problem  store a: the address leads to several Redis servers")
+	if r.code == 0 {
+		t.Error("doctor succeeded")
 	}
 }
 

@@ -26,7 +26,7 @@ type Proxy struct {
 	ended chan struct{}
 
 	mu     sync.Mutex
-	to     string            // see Move
+	to     []string          // see Move and Balance
 	held   [2]bool           // whether requests and responses are held back
 	resume chan struct{}     // closed by Resume
 	cold   time.Duration     // see DelayFirstResponse
@@ -47,7 +47,7 @@ func NewProxy(t testing.TB, to string) *Proxy {
 		t.Fatal(err)
 	}
 	p := &Proxy{
-		Addr: l.Addr().String(), to: to, ended: make(chan struct{}), resume: make(chan struct{}),
+		Addr: l.Addr().String(), to: []string{to}, ended: make(chan struct{}), resume: make(chan struct{}),
 		conns: map[net.Conn]bool{},
 	}
 	var all sync.WaitGroup
@@ -130,7 +130,10 @@ func (p *Proxy) Delay(d time.Duration) {
 
 // Redirect sends new connections to another server. Open connections stay with the previous
 // server, as they do after a DNS change.
-func (p *Proxy) Redirect(to string) {
+func (p *Proxy) Redirect(to string) { p.Balance(to) }
+
+// Balance sends new connections to the servers in turn.
+func (p *Proxy) Balance(to ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.to = to
@@ -202,7 +205,7 @@ func (p *Proxy) Cut() {
 func (p *Proxy) serve(client net.Conn) {
 	defer p.close(client)
 	p.mu.Lock()
-	to := p.to
+	to := p.to[p.traffic.Connections%len(p.to)]
 	p.traffic.Connections++
 	p.open++
 	p.mu.Unlock()
