@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/testserver"
-	"github.com/quorumlock/quorum/stores/consulstore"
 )
 
 // An empty cluster may have replaced one whose votes are still held, however long it has been running.
