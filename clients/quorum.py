@@ -297,7 +297,7 @@ class Store:
             return None
         if policy:
             return "the server may evict locks when its memory is full; set maxmemory-policy to noeviction"
-        return "the server hides its maxmemory-policy; confirm with your provider that it is noeviction, then add never_full=true to the DSN"
+        return "the server hides its maxmemory-policy; confirm that it is noeviction, then add never_full=true to the DSN"
 
     def _load_scripts(self, connection: _Connection, run_id: str, version: int) -> None:
         formats = json.loads((HERE / "redis.json").read_text("utf-8"))

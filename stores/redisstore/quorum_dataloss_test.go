@@ -191,5 +191,5 @@ func TestIdleReplacementDoesNotSkipTheQuarantine(t *testing.T) {
 		t.Fatalf("TryAcquire = %v, want ErrNoQuorum", err)
 	}
 	clock.Advance(maxTTL)
-	cycle(t, l, "job")
+	cycle(t, acceptance.Locker(t, store(t, c), longTimeout), "job") // l measures the remaining time with the real clock
 }
