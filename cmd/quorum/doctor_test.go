@@ -55,10 +55,7 @@ func TestDoctorNoticesTwoServersBehindOneAddress(t *testing.T) {
 	}
 	balancer := testserver.NewProxy(t, servers[0])
 	balancer.Balance(servers...)
-	r := run(t, "redis://"+balancer.Addr+"?name=a", "doctor").output("problem  store a: the address leads to several Redis servers")
-	if r.code == 0 {
-		t.Error("doctor succeeded")
-	}
+	run(t, "redis://"+balancer.Addr+"?name=a", "doctor").expect(70).output("problem  store a: the address leads to several Redis servers")
 }
 
 func TestDoctorOnlyHintsAtFastHandover(t *testing.T) {

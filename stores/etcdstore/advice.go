@@ -30,8 +30,7 @@ type advice struct {
 	texts      []string
 }
 
-// Advice implements [quorum.Adviser]. The store queries the server's status once, at its first
-// request.
+// Advice implements [quorum.Adviser]. The store examines the cluster once, at its first request.
 func (s *Store) Advice() []string {
 	s.advice.mu.Lock()
 	defer s.advice.mu.Unlock()

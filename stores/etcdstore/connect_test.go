@@ -69,14 +69,14 @@ func around(t *testing.T, node *testserver.EtcdNode, name string, f func(context
 	}})
 }
 
-// The server never responds to the status request.
-func TestAcquireDoesNotWaitForServerStatus(t *testing.T) {
+// The server never responds to the request for its members.
+func TestAcquireDoesNotWaitForAdvice(t *testing.T) {
 	node, _, _ := fresh(t)
 	var locked atomic.Bool
-	s := store(t, around(t, node, "Status", func(ctx context.Context) error {
+	s := store(t, around(t, node, "MemberList", func(ctx context.Context) error {
 		<-ctx.Done()
 		if !locked.Load() {
-			t.Error("the first lock waited for the server's status")
+			t.Error("the first lock waited for the advice")
 		}
 		return ctx.Err()
 	}))

@@ -258,7 +258,7 @@ func (s wiredStream) RecvMsg(m any) error {
 }
 
 func (w *wire) note(name string) {
-	if name == "Status" || name == "MemberList" || name == "Range" { // advice and cleanup, which run in the background
+	if name == "Status" || name == "MemberList" || name == "Range" { // the version check, advice and cleanup
 		return
 	}
 	w.mu.Lock()
