@@ -21,9 +21,9 @@ import (
 // If a signature changed, doctor would silently omit the store's hints.
 var (
 	_ setupHinter    = (*pgstore.Store)(nil)
-	_ setupHinter    = (*redisstore.Store)(nil)
 	_ handoverHinter = (*pgstore.Store)(nil)
 	_ handoverHinter = (*redisstore.Store)(nil)
+	_ addressChecker = (*redisstore.Store)(nil)
 )
 
 func TestDoctorSortsFindingsBySeverity(t *testing.T) {
@@ -46,6 +46,16 @@ func TestDoctorSortsFindingsBySeverity(t *testing.T) {
 	if len(findings) < 4 || findings[0].Severity != "problem" || findings[1].Kind != "unreachable" || findings[len(findings)-1].Severity != "ok" {
 		t.Errorf("got %+v", findings)
 	}
+}
+
+func TestDoctorNoticesTwoServersBehindOneAddress(t *testing.T) {
+	servers := []string{testserver.Redis(t).Addr, testserver.Redis(t).Addr}
+	for _, addr := range servers {
+		run(t, "redis://"+addr+"?name=a", "init", "--yes").expect(0)
+	}
+	balancer := testserver.NewProxy(t, servers[0])
+	balancer.Balance(servers...)
+	run(t, "redis://"+balancer.Addr+"?name=a", "doctor").expect(70).output("problem  store a: the address leads to several Redis servers")
 }
 
 func TestDoctorOnlyHintsAtFastHandover(t *testing.T) {
