@@ -84,6 +84,12 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 		transfer.abandon()
 		return nil, err
 	}
+	// A release on the old set could leave votes in the added stores, and the new set would confirm them.
+	if upToDate := transfer.leaveOldSet(ctx); !upToDate {
+		transfer.abandon()
+		lease.abandon()
+		return nil, lease.opError(c.settings.op, cmp.Or(ctx.Err(), c.locker.whyInterrupted()))
+	}
 	if released := c.releaseTransfer(ctx, transfer); released && guard.Err() == nil {
 		c.refresh(ctx, lease)
 		if lease.Err() == nil {
