@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
@@ -19,6 +20,9 @@ import (
 const (
 	transferPrefix = "#transfer:"
 	guardSuffix    = "#guard"
+
+	// minTransferKey leaves 8 random characters. A collision only makes a transfer wait, because the owners differ.
+	minTransferKey = len(transferPrefix) + 8
 )
 
 var (
@@ -40,10 +44,14 @@ func (l *Lease) prepareTransfer() (*handover.Lease, error) {
 		l.completeVotes()
 		return nil, nil
 	}
+	key, longest := transferPrefix+rand.Text(), l.locker.backend().set.Limits().MaxKey-len(guardSuffix)
+	if longest < minTransferKey {
+		return nil, l.opError("marshal", fmt.Errorf("%w: the stores must accept keys of %d bytes", ErrUnsupported, minTransferKey+len(guardSuffix)))
+	}
 	c := l.locker.internalCall(l.values, l.settings)
 	s := c.transferStep()
 	s.ttl = max(s.ttl, l.confirmedTTL())
-	transfer, f := c.acquire(l.values, transferPrefix+rand.Text(), s)
+	transfer, f := c.acquire(l.values, key[:min(len(key), longest)], s)
 	if f != nil {
 		if f.reason != reasonMismatch && !f.hasCause(ErrClosed) {
 			f = f.replacedBy(reasonNoQuorum)
