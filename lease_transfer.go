@@ -34,6 +34,7 @@ var (
 func (c *call) transferStep() *leaseSettings {
 	s := &leaseSettings{settings: c.settings.settings, step: step{call: c}, op: c.settings.op}
 	s.mode, s.margin, s.ownTTL = ModeExclusive, 0, false
+	s.releaseLimit = max(s.releaseLimit, 4*c.callLimit()) // a shorter wait could interrupt the first attempt
 	s.wait, s.failOnOutage = s.releaseLimit, false
 	return s
 }
