@@ -94,7 +94,7 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 		return nil, err
 	}
 	// A release on the old set could leave votes in the added stores, and the new set would confirm them.
-	if upToDate := transfer.leaveOldSet(ctx); !upToDate {
+	if upToDate := transfer.leaveOldSet(ctx); !upToDate || !c.locker.resumes.Add(c) {
 		transfer.abandon()
 		lease.abandon()
 		return nil, lease.opError(c.settings.op, cmp.Or(ctx.Err(), c.locker.whyInterrupted()))
@@ -135,7 +135,7 @@ func (c *call) releaseTransfer(ctx context.Context, transfer *Lease) (released b
 		if !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrLost) {
 			return err == nil
 		}
-		if paused := delay.Sleep(retrying, c.callLimit()/4); !paused {
+		if paused := delay.Sleep(retrying, c.callLimit()/4); !paused || c.locker.isClosed() {
 			return false
 		}
 	}
