@@ -33,7 +33,8 @@ type Group struct {
 // regardless of [MinHold], and the error for that key is returned.
 //
 // A key whose previous holder has crashed is left to expire instead of being released unused, so that
-// [Lease.Previous] still reports the crash. That key is then unavailable for one more TTL.
+// [Lease.Previous] still reports the crash. That key is then unavailable for one more TTL. If the
+// Locker has to give it up again, it releases the key, and only its own AcquireAll reports the crash.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Option) (*Group, error) {
 	b := l.backend()
 	if err := b.require(ctx); err != nil {
@@ -59,6 +60,13 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Optio
 	c.wait = -1 // each key has its own Wait
 	if err := c.run(ctx, func() error { return g.acquire(ctx, c, sorted) }); err != nil {
 		return nil, err
+	}
+	for _, lease := range g.leases {
+		if _, crashed := l.crashedKeys.LoadAndDelete(lease.Key()); crashed {
+			lease.d.Lock()
+			lease.followsCrash = true
+			lease.d.Unlock()
+		}
 	}
 	return g.deliver(c), nil
 }
@@ -108,14 +116,17 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 
 // discardUnused gives up leases that the caller of AcquireAll will not receive. One that follows a crash is
 // left to expire, because a release would hide that crash from the next holder's [Lease.Previous].
+// That happens only once, because the expiry looks like another crash: retries would block the key forever.
 func discardUnused(ctx context.Context, c *call, leases []*Lease) {
 	var released []*Lease
 	for _, lease := range leases {
-		if lease.Previous() == PreviousExpired && lease.Err() == nil {
-			lease.abandon()
-		} else {
-			released = append(released, lease)
+		if lease.Previous() == PreviousExpired && lease.Err() == nil && !multilock.IsOnlyCall(ctx) {
+			if _, again := c.locker.crashedKeys.LoadOrStore(lease.Key(), nil); !again {
+				lease.abandon()
+				continue
+			}
 		}
+		released = append(released, lease)
 	}
 	c.discard(ctx, released...)
 }

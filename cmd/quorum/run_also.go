@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/engine/multilock"
 )
 
 // restartPause keeps a group that loses its keys repeatedly from flooding the stores.
@@ -85,7 +86,7 @@ func (s lockGroup) Token() int64 { return s.first.Token() }
 
 // acquireAll acquires all keys or none.
 func acquireAll(ctx context.Context, locker *quorum.Locker, key string, also []string, options []quorum.Option) (lock, error) {
-	group, err := locker.AcquireAll(ctx, append([]string{key}, also...), options...)
+	group, err := locker.AcquireAll(multilock.OnlyCall(ctx), append([]string{key}, also...), options...)
 	if err != nil {
 		return nil, err
 	}

@@ -26,6 +26,17 @@ type Acquirer[L any] struct {
 	Attempts *Stopwatch
 }
 
+type onlyCallKey struct{}
+
+// OnlyCall returns a context for a process that exits if Locker.AcquireAll fails. A retry cannot remember that it
+// has left a crashed holder's key to expire, and would do so forever, so AcquireAll releases such keys.
+func OnlyCall(ctx context.Context) context.Context {
+	return context.WithValue(ctx, onlyCallKey{}, true)
+}
+
+// IsOnlyCall reports whether ctx derives from the result of [OnlyCall].
+func IsOnlyCall(ctx context.Context) bool { return ctx.Value(onlyCallKey{}) != nil }
+
 // Stopwatch measures the time since its latest restart. It is safe for concurrent use.
 type Stopwatch struct{ began atomic.Pointer[time.Time] }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/multilock"
 )
 
 // x and y expire at different times, so each attempt finds one of them held and takes the other.
@@ -63,5 +64,18 @@ func TestRepeatedAcquireAllDoesNotKeepTheKeyOfACrashedHolder(t *testing.T) {
 			}
 			b.settle()
 		}
+	})
+}
+
+// Each attempt of quorum run --also has a new Locker.
+func TestOnlyCallOfAProcessReleasesTheKeyOfACrashedHolder(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.crashHolding("w")
+		must(t, b.locker(), "x")
+		if _, err := b.locker().AcquireAll(multilock.OnlyCall(t.Context()), []string{"w", "x"}, quorum.Wait(0)); !errors.Is(err, quorum.ErrHeld) {
+			t.Fatalf("AcquireAll = %v, want ErrHeld", err)
+		}
+		b.settle()
+		b.checkEmpty("w")
 	})
 }
