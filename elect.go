@@ -108,6 +108,7 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 	if s.onLeader != nil && b.inspectable() != nil { // otherwise Watch reports the holder
 		s.onHolder = onHolder
 	}
+	s.oftenUnused = s.preference != election.NoPreference
 	s.neverPostponed = true // terms are too long to gain from fewer handovers
 	e.call = e.locker.newCall(ctx, e.key, &s)
 	err = e.call.run(ctx, func() error {
