@@ -63,6 +63,7 @@ func TestCloseGivesAHolderTimeToStop(t *testing.T) {
 				}
 				must(t, b.locker(), "k")
 				within(t, "the handover", time.Since(start), c.want, c.want+100*time.Millisecond)
+				all.Wait() // before ctx is canceled, because Close may still be releasing another key
 				if len(b.eventsOf(quorum.EventLost)) == 0 {
 					t.Error("no event has reported the loss")
 				}
