@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
@@ -19,6 +20,9 @@ import (
 const (
 	transferPrefix = "#transfer:"
 	guardSuffix    = "#guard"
+
+	// minTransferKey leaves 8 random characters. A collision only makes a transfer wait, because the owners differ.
+	minTransferKey = len(transferPrefix) + 8
 )
 
 var (
@@ -30,6 +34,7 @@ var (
 func (c *call) transferStep() *leaseSettings {
 	s := &leaseSettings{settings: c.settings.settings, step: step{call: c}, op: c.settings.op}
 	s.mode, s.margin, s.ownTTL = ModeExclusive, 0, false
+	s.releaseLimit = max(s.releaseLimit, 4*c.callLimit()) // a shorter wait could interrupt the first attempt
 	s.wait, s.failOnOutage = s.releaseLimit, false
 	return s
 }
@@ -40,10 +45,14 @@ func (l *Lease) prepareTransfer() (*handover.Lease, error) {
 		l.completeVotes()
 		return nil, nil
 	}
+	key, longest := transferPrefix+rand.Text(), l.locker.backend().set.Limits().MaxKey-len(guardSuffix)
+	if longest < minTransferKey {
+		return nil, l.opError("marshal", fmt.Errorf("%w: the stores must accept keys of %d bytes", ErrUnsupported, minTransferKey+len(guardSuffix)))
+	}
 	c := l.locker.internalCall(l.values, l.settings)
 	s := c.transferStep()
 	s.ttl = max(s.ttl, l.confirmedTTL())
-	transfer, f := c.acquire(l.values, transferPrefix+rand.Text(), s)
+	transfer, f := c.acquire(l.values, key[:min(len(key), longest)], s)
 	if f != nil {
 		if f.reason != reasonMismatch && !f.hasCause(ErrClosed) {
 			f = f.replacedBy(reasonNoQuorum)
@@ -84,6 +93,12 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 		transfer.abandon()
 		return nil, err
 	}
+	// A release on the old set could leave votes in the added stores, and the new set would confirm them.
+	if upToDate := transfer.leaveOldSet(ctx); !upToDate || !c.locker.resumes.Add(c) {
+		transfer.abandon()
+		lease.abandon()
+		return nil, lease.opError(c.settings.op, cmp.Or(ctx.Err(), c.locker.whyInterrupted()))
+	}
 	if released := c.releaseTransfer(ctx, transfer); released && guard.Err() == nil {
 		c.refresh(ctx, lease)
 		if lease.Err() == nil {
@@ -120,7 +135,7 @@ func (c *call) releaseTransfer(ctx context.Context, transfer *Lease) (released b
 		if !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrLost) {
 			return err == nil
 		}
-		if paused := delay.Sleep(retrying, c.callLimit()/4); !paused {
+		if paused := delay.Sleep(retrying, c.callLimit()/4); !paused || c.locker.isClosed() {
 			return false
 		}
 	}
