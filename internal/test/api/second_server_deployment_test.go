@@ -1,0 +1,42 @@
+package api_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/stores/memstore"
+)
+
+// withCOfAnotherDeployment returns the bed's set with the server c of a newer deployment, such as staging,
+// that has the same store names.
+func (b *bed) withCOfAnotherDeployment() *quorum.CombinedStore {
+	staging := newBed(b.t, 3, quorum.Consensus(), memstore.Forgetful())
+	staging.acquireAbove(staging.locker(), "first", 0)
+	return b.withOtherC(staging.spoil[2])
+}
+
+// Here the other deployment's a and b are older than this one's, and its c is newer.
+func TestServerOfAnotherDeploymentAdmitsNoSecondHolder(t *testing.T) {
+	inUsedSet(t, func(t *testing.T, staging *bed) {
+		b := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
+		right := b.locker()
+		b.acquireAbove(right, "first", 0)
+		staging.memory[2].Restart(false)
+		requireOneHolder(t, 2*time.Minute, 5*time.Second, staging.locker())
+		b.acquireAbove(right, "warm", 0)
+		holder := must(t, right, b.keyWithOrder(0, 2, 1))
+		checkSingleHolder(t, holder, b.lockerOf(b.withOtherC(staging.spoil[2])), 0)
+	})
+}
+
+func TestServerOfAnotherDeploymentDoesNotQuarantineTheOtherStores(t *testing.T) {
+	inUsedSet(t, func(t *testing.T, b *bed) {
+		wrong := b.lockerOf(b.withCOfAnotherDeployment())
+		countHolders(t, "other", wrong)
+		closeNow(t, wrong)
+		if _, err := b.locker().TryAcquire(t.Context(), "job"); err != nil {
+			t.Errorf("one call with a wrong DSN for c has caused an outage, with disputes for %q: %v", b.disputes(), err)
+		}
+	})
+}

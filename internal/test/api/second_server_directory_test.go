@@ -1,0 +1,31 @@
+package api_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/stores/filestore"
+)
+
+// A file store in a new directory votes without a quarantine.
+func TestMistypedDirectoryAdmitsNoSecondHolder(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+		client := func(dirs ...string) *quorum.Locker {
+			var members []quorum.Store
+			for i, dir := range dirs {
+				s, err := filestore.New(string(rune('a'+i)), dir+"/locks", filestore.WithClock(clock.Go()))
+				if err != nil {
+					t.Fatal(err)
+				}
+				members = append(members, s)
+			}
+			return b.lockerOf(mustCombine(t, quorum.Consensus(), members...))
+		}
+		right := client(dirs...)
+		b.acquireAbove(right, "warm", 0)
+		requireOneHolder(t, 20*time.Second, time.Second, right, client(dirs[0], dirs[1], t.TempDir()))
+	})
+}
