@@ -5,59 +5,67 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
+// maxPatience limits how long a verdict waits for the pages of slow stores. It does not settle for those of a
+// quorum, because the only store that knows a second server may be another one.
+const maxPatience = 250 * time.Millisecond
+
 // Round is one comparison of the stores' numbers. It needs one request to each store if they agree.
 type Round struct {
 	*Roster
-	began  clock.Instant
-	leaves []leaf
-	enough chan struct{} // closed once a quorum has been read, or every store has been tried
-	// overturned is set if a store that was accepted turns out to be superseded. No later grant of the
-	// round counts then, because it could complete a quorum with that store's.
+	began    clock.Instant
+	leaves   []leaf
+	allTried chan struct{} // closed once a reading of each store has ended
+	// overturned is set if a store that was accepted is then rejected. No later grant of the round
+	// counts then, because it could complete a quorum with that store's.
 	overturned atomic.Bool
 	publishing chan struct{} // has an element while publish runs
 
-	state     sync.Mutex // guards the leaves and hasEnough
-	hasEnough bool
+	state   sync.Mutex // guards the leaves and untried
+	untried int
 }
 
 // leaf is what a round knows about one store.
 type leaf struct {
 	accepted  atomic.Bool
 	exam      *exam // the latest
-	tried     bool  // a reading has ended
 	takesPart bool  // it is not known to lack values
 	page      *page // nil until the store has been read
 	judged    bool
-	known     number // if judged: the highest number for its name that a verdict has considered
+	own       number // if judged: its number at the time
+	highest   number // if judged: the highest number that the others had for its name
 	announce  number // what the other stores may learn; zero until the rules have been applied
 }
 
 // exam is one attempt to decide whether a store's grants count.
 type exam struct {
-	done chan struct{}
-	err  error // why the grants do not count; set before done is closed
+	repeat bool // it is not the first of its store
+	done   chan struct{}
+	err    error // why the grants do not count; set before done is closed
 }
 
 // ErrUnverified means that a grant must not count, although no dispute about its store is known.
 var ErrUnverified = errors.New("a server of this set has been replaced or restored; try again")
 
 func newRound(r *Roster, now clock.Instant) *Round {
-	round := &Round{Roster: r, began: now, leaves: make([]leaf, len(r.stores)), enough: make(chan struct{}), publishing: make(chan struct{}, 1)}
+	n := len(r.stores)
+	round := &Round{Roster: r, began: now, leaves: make([]leaf, n), untried: n, allTried: make(chan struct{}), publishing: make(chan struct{}, 1)}
 	for i := range round.leaves {
 		round.leaves[i].exam, round.leaves[i].takesPart = &exam{done: make(chan struct{})}, r.stores[i] != nil
 	}
 	return round
 }
 
-func (r *Round) start() {
+func (r *Round) start() *Round {
 	for i := range r.leaves {
-		go r.examine(i, r.latest(i), false) // ends with its calls, which have timeouts, or with Close
+		go r.examine(i, r.latest(i), r.delayClose()) // ends with its calls, which have timeouts, or with Close
 	}
+	return r
 }
 
 func (r *Round) latest(i int) *exam {
@@ -72,14 +80,15 @@ func (r *Round) Accepts(leaf int) bool {
 }
 
 // Verify waits for the verdict on a leaf that has just responded, and returns nil if its grants count.
-// If the leaf was down when the round began, it is read again. See [IsVerdict] for the error.
+// If the leaf was down when the round began, it is read again. The error is a [*DisputeError],
+// [ErrUnverified] or that of a request.
 func (r *Round) Verify(ctx context.Context, leaf int) error {
 	if r.Accepts(leaf) {
 		return nil
 	}
 	e := r.latest(leaf)
 	err := e.wait(ctx)
-	if !IsVerdict(err) && ctx.Err() == nil {
+	if !isVerdict(err) && ctx.Err() == nil {
 		err = r.examineAgain(leaf, e).wait(ctx)
 	}
 	if err == nil && r.overturned.Load() {
@@ -88,9 +97,23 @@ func (r *Round) Verify(ctx context.Context, leaf int) error {
 	return err
 }
 
-// IsVerdict reports whether a result of [Round.Verify] is nil, a [*DisputeError] or [ErrUnverified].
-// Otherwise a request has failed before the rules could be applied.
-func IsVerdict(err error) bool {
+// Settle waits until the rules have been applied to a leaf with the pages of all stores that respond, however
+// slowly. The leaf's quarantine must not end before that, because it may have to start again.
+func (r *Round) Settle(leaf int) error {
+	if r == nil {
+		return nil
+	}
+	for i := range r.leaves {
+		_ = r.latest(i).wait(r.ctx) // an exam of a slow store includes its effect on the leaf
+	}
+	if err := r.Verify(r.ctx, leaf); !isVerdict(err) {
+		return err
+	}
+	return r.ctx.Err()
+}
+
+// isVerdict reports whether an exam has ended with a decision, and not with a failed request.
+func isVerdict(err error) bool {
 	_, disputed := errors.AsType[*DisputeError](err)
 	return err == nil || disputed || errors.Is(err, ErrUnverified)
 }
@@ -110,15 +133,15 @@ func (r *Round) examineAgain(i int, previous *exam) *exam {
 	defer r.state.Unlock()
 	l := &r.leaves[i]
 	if l.exam == previous {
-		l.exam = &exam{done: make(chan struct{})}
-		go r.examine(i, l.exam, true) // ends with its calls, which have timeouts, or with Close
+		l.exam = &exam{repeat: true, done: make(chan struct{})}
+		go r.examine(i, l.exam, r.delayClose()) // ends with its calls, which have timeouts, or with Close
 	}
 	return l.exam
 }
 
-// examine decides on a leaf, and then tells the stores about each other's numbers. It waits for other
-// stores only until a quorum has been read, and at most for a quarter of a call's timeout.
-func (r *Round) examine(i int, e *exam, again bool) {
+// examine decides on a leaf, and then tells the stores about each other's numbers. It calls allowClose
+// when it ends, or once the store has turned out to be slow.
+func (r *Round) examine(i int, e *exam, allowClose func()) {
 	var once sync.Once
 	decide := func(err error) {
 		once.Do(func() {
@@ -129,20 +152,21 @@ func (r *Round) examine(i int, e *exam, again bool) {
 			close(e.done)
 		})
 	}
-	patience, cancel := context.WithTimeout(r.ctx, r.client.Request.Limit/4)
+	patience, cancel := context.WithTimeout(r.ctx, min(r.client.Request.Limit/4, maxPatience))
 	defer cancel()
-	if takesPart, err := r.read(i, again); !takesPart {
+	context.AfterFunc(patience, allowClose) // ends immediately
+	if takesPart, err := r.read(i, e.repeat); !takesPart {
 		decide(nil)
 		return
 	} else if err != nil {
 		decide(err)
 		return
 	}
+	defer r.delayClose()()
 	select {
-	case <-r.enough:
+	case <-r.allTried:
 	case <-patience.Done():
 	}
-	defer r.beginUpdate()()
 	for j := range r.leaves {
 		if earlier := r.contradicted(j, i); earlier != nil && earlier.wait(r.ctx) == nil {
 			_ = r.examineAgain(j, earlier).wait(r.ctx) // a rejection overturns the round
@@ -154,37 +178,36 @@ func (r *Round) examine(i int, e *exam, again bool) {
 
 // read reads the page of a leaf. Locks must work without values, so a store takes no part if it has
 // responded to another request after the first reading failed, and still cannot be read.
-func (r *Round) read(i int, again bool) (takesPart bool, err error) {
+func (r *Round) read(i int, repeat bool) (takesPart bool, err error) {
 	if r.stores[i] != nil {
 		_, err = r.update(i, nil)
 	}
 	r.state.Lock()
 	defer r.state.Unlock()
 	l := &r.leaves[i]
-	unreadable := again && l.page == nil && r.ctx.Err() == nil
+	unreadable := repeat && l.page == nil && r.ctx.Err() == nil
 	if errors.Is(err, replica.ErrUnsupported) || unreadable {
 		l.takesPart = false
 	}
-	l.tried = true
-	allTried := true
-	for j := range r.leaves {
-		allTried = allTried && r.leaves[j].tried
-	}
-	if !r.hasEnough && (allTried || r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil })) {
-		r.hasEnough = true
-		close(r.enough)
+	if !repeat {
+		if r.untried--; r.untried == 0 {
+			close(r.allTried)
+		}
 	}
 	return l.takesPart, err
 }
 
-// contradicted returns the latest exam of a leaf if a store that has responded late knows a higher number
-// for it than its verdict has considered. Usually, another client has just numbered that same server.
+// contradicted returns the latest exam of a leaf if a store that has responded late could change its verdict.
 // Only a store that has yet to be judged counts as late, so two exams never wait for each other.
 func (r *Round) contradicted(leaf, late int) *exam {
 	r.state.Lock()
 	defer r.state.Unlock()
 	l, witness := &r.leaves[leaf], &r.leaves[late]
-	if l.judged && !witness.judged && l.known.before(witness.page.Names[r.names[leaf]]) {
+	if !l.judged || witness.judged {
+		return nil
+	}
+	known := witness.page.Names[r.names[leaf]]
+	if (l.highest.before(known) && known != l.own) || r.conflict(leaf, late) {
 		return l.exam
 	}
 	return nil

@@ -2,25 +2,26 @@ package roster
 
 import (
 	"context"
+	"math/rand/v2"
+	"slices"
 	"sync"
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
-// judge applies rules 1 and 2 to a leaf that has been read, and returns why its grants do not count. It may
+// judge applies the rules to a leaf that has been read, and returns why its grants do not count. It may
 // pass that verdict to decide earlier, and the result is then ignored.
-func (r *Round) judge(i int, decide func(error)) (err error) {
-	p, highest := r.view(i)
-	if p.Own.before(highest) { // another client may have numbered it between the readings
-		if p, err = r.update(i, nil); err != nil {
-			return err
-		}
+func (r *Round) judge(i int, decide func(error)) error {
+	p, highest, outsider := r.view(i)
+	numbered := p.Name == r.names[i]
+	if !numbered && !outsider && slices.Contains(r.names, p.Name) {
+		return nil // the client lists a server of the set twice or under another's name, and counts it only once
 	}
-	agreed := highest.isZero() || p.Own == highest
-	if agreed && !p.Superseded && !p.Disputed {
+	agreed := highest.isZero() || (numbered && p.Own == highest)
+	if agreed && !outsider && !p.Superseded && !p.Disputed {
 		decide(nil) // locks do not wait for a store's first number
-		if !p.Own.isZero() {
+		if numbered {
 			r.allowAnnouncing(i, p.Own)
 			return nil
 		}
@@ -29,28 +30,29 @@ func (r *Round) judge(i int, decide func(error)) (err error) {
 	if err != nil {
 		return err
 	}
-	if outdated := p.Own; outdated.isZero() || outdated.before(highest) {
-		next := p.renumbered(highest, record.Step)
-		p, err = r.edit(i, outdated, func(now *page) {
-			next.Names = now.Names
-			*now = next
-		})
-		if err != nil { // a later round tries again
-			return r.verdict(i, next, record)
+	quarantined := record.Step.Quarantine != ""
+	if outsider && !quarantined {
+		return r.dispute(i, true) // nothing is written, because that would disrupt the other deployment
+	}
+	if outsider || !numbered || p.Own.before(highest) {
+		// If another client has numbered the server since it was read, that client's page applies.
+		next := r.renumbered(i, p, highest, record.Step)
+		p, err = r.edit(i, p.Own, func(now *page) { *now = next })
+		if err != nil && next.Superseded {
+			return err
+		} else if err != nil || p.Name != next.Name { // a later round tries again
+			return nil
 		}
 	}
 
-	quarantined := record.Step.Quarantine != ""
-	unannounced := quarantined && !highest.isZero() && highest.before(p.Own)
-	// The rest of a quarantine must cover the other clients' rounds and a lease with the default TTL.
-	tooShort := !quarantined || record.Left < r.client.Request.MaxTTL*3/4
 	switch {
 	case p.Superseded:
 		decide(r.verdict(i, p, record)) // whether or not the quarantine can be restarted
 	case p.Disputed && !quarantined:
 		_, _ = r.edit(i, p.Own, func(now *page) { now.Disputed = now.Superseded }) // a later round tries again
 	}
-	if tooShort && (p.Superseded || unannounced) {
+	unannounced := quarantined && !highest.isZero() && highest.before(p.Own)
+	if p.Superseded || (unannounced && record.Left < r.client.Request.MaxTTL-r.roundLifetime()) {
 		if err := r.restartQuarantine(i, p.Own, record.Step); err != nil {
 			return err
 		}
@@ -59,28 +61,34 @@ func (r *Round) judge(i int, decide func(error)) (err error) {
 	return r.verdict(i, p, record)
 }
 
-// view returns the page of a leaf and the highest number that any page has for its name. It notes that
-// the verdict considers them.
-func (r *Round) view(i int) (own page, highest number) {
-	r.state.Lock()
-	defer r.state.Unlock()
-	for j := range r.leaves {
-		if p := r.leaves[j].page; p != nil {
-			highest = later(highest, p.Names[r.names[i]])
+// renumbered returns the page p of a leaf with a number above highest. step is the store's record.
+//
+// A server that returns to an earlier state, as after a restore, also has an outdated number. That is
+// no dispute, and it shows in a new quarantine or in a base that is later than highest.
+func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
+	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
+	if !highest.isZero() && (!numbered || p.Own.before(highest)) {
+		keptItsData := step.Quarantine == p.Quarantine
+		if voting {
+			keptItsData = step.Base <= highest.Time
 		}
+		// A new directory votes without a quarantine. Any other voting store without a number was
+		// initialized by an operator, or recovered by a client that takes no part.
+		needsQuarantine := voting && (numbered || r.client.Stores[i].Traits().Local)
+		p.Superseded = p.Superseded || keptItsData || needsQuarantine
+		p.Disputed = p.Disputed || keptItsData
 	}
-	l := &r.leaves[i]
-	l.judged, l.known = true, later(highest, l.page.Own)
-	return *l.page, highest
+	p.Name, p.Quarantine = r.names[i], step.Quarantine
+	p.Names = nil // they may be outdated, or come from another deployment
+	p.Own = number{Time: max(step.Clock, highest.Time+1, p.Own.Time+1), Nonce: rand.Uint32()}
+	return p
 }
 
-// verdict returns why the grants of a leaf do not count, or nil. It reports a dispute.
+// verdict returns why the grants of a leaf do not count, or nil.
 func (r *Round) verdict(i int, p page, record core.Response) error {
 	switch {
 	case p.Disputed && (p.Superseded || record.Step.Quarantine != ""):
-		dispute := &DisputeError{Store: r.client.Stores[i].Name()}
-		r.report(i, dispute)
-		return dispute
+		return r.dispute(i, false)
 	case p.Superseded:
 		return ErrUnverified
 	}
@@ -119,8 +127,7 @@ func (r *Round) restartQuarantine(i int, own number, current core.StepReading) e
 func (r *Round) allowAnnouncing(i int, own number) {
 	r.state.Lock()
 	defer r.state.Unlock()
-	l := &r.leaves[i]
-	l.announce, l.known = own, later(l.known, own)
+	r.leaves[i].announce = own
 }
 
 // publish tells the stores that have been read about each other's numbers. The next round repeats a failed write.
@@ -139,35 +146,4 @@ func (r *Round) publish() {
 			_, _ = r.edit(i, own, func(now *page) { now.Superseded = false })
 		}
 	}
-}
-
-// newsFor returns the numbers that a leaf lacks, by name.
-func (r *Round) newsFor(i int) map[string]number {
-	r.state.Lock()
-	defer r.state.Unlock()
-	news, p := map[string]number{}, r.leaves[i].page
-	for j, name := range r.names {
-		if n := r.leaves[j].announce; p != nil && j != i && p.Names[name].before(n) {
-			news[name] = n
-		}
-	}
-	return news
-}
-
-// supersededAndHeard reports whether a leaf is superseded although a client of any quorum that includes it
-// would learn its number. Stores that take no part are ignored.
-func (r *Round) supersededAndHeard(i int) (own number, _ bool) {
-	r.state.Lock()
-	defer r.state.Unlock()
-	own = r.leaves[i].announce
-	if own.isZero() || !r.leaves[i].page.Superseded {
-		return own, false
-	}
-	unaware, anyUnaware := make([]bool, len(r.leaves)), false
-	for j := range r.leaves {
-		p := r.leaves[j].page
-		unaware[j] = j != i && r.leaves[j].takesPart && (p == nil || p.Names[r.names[i]].before(own))
-		anyUnaware = anyUnaware || unaware[j]
-	}
-	return own, !anyUnaware || !r.client.Set.IsQuorum(func(j int) bool { return j == i || unaware[j] })
 }

@@ -171,6 +171,7 @@ func TestLossOfValuesIsLoggedWithoutAnObserver(t *testing.T) {
 		inLossyBubble(t, 3, func(t *testing.T, b *bed) {
 			l := b.locker(quorum.Observe(test.observer))
 			runJobs(t, l, 1)
+			b.settle()
 			b.restart(false, test.wiped...)
 			_ = l.Check(t.Context()) // starts the quarantines
 			time.Sleep(2 * time.Minute)

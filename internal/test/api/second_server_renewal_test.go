@@ -17,8 +17,7 @@ func TestSecondServerDoesNotOverlapARenewedLease(t *testing.T) {
 		holder := must(t, b.lockerOf(mustCombine(t, quorum.Consensus(), cutOff.members()...)), b.keyWithOrder(2, 1, 0))
 		server := emptyServer("c")
 		other := b.withOtherC(server)
-		// The holder reads the numbers after 30 and 60 s. The second server's quarantine lasts from 25 to 85 s,
-		// because its new number at 35 s does not restart it, and its last client reads the numbers at 58 s.
+		// The second server's clients come and go between the holder's readings of the numbers.
 		begin := time.Now()
 		for _, at := range []time.Duration{25 * time.Second, 35 * time.Second} {
 			time.Sleep(time.Until(begin.Add(at)))

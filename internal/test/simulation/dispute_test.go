@@ -65,6 +65,14 @@ func (s *simulation) checkDispute(l *link, key, put string) {
 	}
 }
 
+// checkDisputeEvent also catches the disputes that change no store.
+func (s *simulation) checkDisputeEvent(p *process, e quorum.Event) {
+	disputed := e.Kind == quorum.EventAdvice && quorum.OutcomeOf(e.Err) == quorum.OutcomeQuarantined
+	if disputed && (s.second == nil || e.Store != storeName(s.second.id)) {
+		s.fail("false dispute", "%v reports: %v", p, e.Err)
+	}
+}
+
 // disputedLocks records the holders of a run of TestDisputeSimulation.
 type disputedLocks struct {
 	*simulation

@@ -55,6 +55,7 @@ func (p *process) newLocker(set storeSet) *quorum.Locker {
 }
 
 func (p *process) observe(e quorum.Event) {
+	p.sim.checkDisputeEvent(p, e)
 	if p.sim.tracing && e.Kind != quorum.EventRenewed {
 		p.sim.tracef("  %v event %v: %s%s stage=%v left=%v %v", p, e.Kind, e.Key, e.Store, e.Stage, e.Left, e.Err)
 	}

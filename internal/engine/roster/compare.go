@@ -1,0 +1,87 @@
+package roster
+
+// This file compares the pages that a round has read.
+
+// view returns the page of a leaf, and the highest number for its name. Conflicting pages count only against an outsider.
+// It notes what the verdict is based on. While an earlier verdict accepts the leaf, the basis of that one remains.
+func (r *Round) view(i int) (own page, highest number, outsider bool) {
+	r.state.Lock()
+	defer r.state.Unlock()
+	if r.isOutsider(i) { // a slow store may still support it
+		r.state.Unlock()
+		<-r.allTried // the readings have timeouts
+		r.state.Lock()
+	}
+	l, outsider := &r.leaves[i], r.isOutsider(i)
+	for j := range r.leaves {
+		if p := r.leaves[j].page; p != nil && (outsider || !r.conflict(i, j)) {
+			highest = later(highest, p.Names[r.names[i]])
+		}
+	}
+	if !l.accepted.Load() {
+		l.own, l.highest = l.page.Own, highest
+	}
+	l.judged = true
+	return *l.page, highest, outsider
+}
+
+// conflict reports whether each of two leaves knows another server under the other's name, or both claim
+// one name. They then belong to different deployments, or one has returned to a much earlier state.
+// The caller holds the state's mutex.
+func (r *Round) conflict(i, j int) bool {
+	a, b := r.leaves[i].page, r.leaves[j].page
+	if a == nil || b == nil || a.Own.isZero() || b.Own.isZero() || a.Own == b.Own {
+		return false
+	}
+	differs := func(known, own number) bool { return !known.isZero() && known != own }
+	return a.Name == b.Name || (differs(a.Names[r.names[j]], b.Own) && differs(b.Names[r.names[i]], a.Own))
+}
+
+// isOutsider reports whether a leaf conflicts with at least as many stores as know its number, itself
+// included. The caller holds the state's mutex.
+func (r *Round) isOutsider(i int) bool {
+	support := 1
+	for j := range r.leaves {
+		switch other := r.leaves[j].page; {
+		case r.conflict(i, j):
+			support--
+		case j != i && other != nil && other.Names[r.names[i]] == r.leaves[i].page.Own:
+			support++
+		}
+	}
+	return support <= 0
+}
+
+// newsFor returns the numbers that a leaf lacks, by name. A leaf learns none before the rules have been applied to it.
+func (r *Round) newsFor(i int) map[string]number {
+	r.state.Lock()
+	defer r.state.Unlock()
+	news, l := map[string]number{}, &r.leaves[i]
+	if l.announce.isZero() {
+		return nil
+	}
+	for j, name := range r.names {
+		if n := r.leaves[j].announce; j != i && l.page.Names[name].before(n) {
+			news[name] = n
+		}
+	}
+	return news
+}
+
+// supersededAndHeard reports whether a leaf is superseded although a client of any quorum that includes it
+// would learn its number. Stores that take no part are ignored.
+func (r *Round) supersededAndHeard(i int) (own number, _ bool) {
+	r.state.Lock()
+	defer r.state.Unlock()
+	own = r.leaves[i].announce
+	if own.isZero() || !r.leaves[i].page.Superseded {
+		return own, false
+	}
+	unaware, anyUnaware := make([]bool, len(r.leaves)), false
+	for j := range r.leaves {
+		p := r.leaves[j].page
+		unaware[j] = j != i && r.leaves[j].takesPart && (p == nil || p.Names[r.names[i]].before(own))
+		anyUnaware = anyUnaware || unaware[j]
+	}
+	return own, !anyUnaware || !r.client.Set.IsQuorum(func(j int) bool { return j == i || unaware[j] })
+}
