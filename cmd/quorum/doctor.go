@@ -78,7 +78,7 @@ const (
 	sampleCount    = 20
 	sampleInterval = 100 * time.Millisecond
 	samplingLimit  = sampleCount * sampleInterval // limits sampling if a hung server slows down each sample
-	addressTimeout = 5 * time.Second
+	addressTimeout = 5 * time.Second              // slow connections only reduce the number that are compared
 )
 
 func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stderr io.Writer) error {
@@ -209,7 +209,7 @@ func (s *session) addressProblem(ctx context.Context, store quorum.Store, sample
 	if !ok || len(samples) == 0 {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, scaled(addressTimeout, s.callLimit))
+	ctx, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
 	return checker.AddressProblem(ctx)
 }
