@@ -77,7 +77,7 @@ func TestFilteredResponsesAreNotTakenForMissingKeys(t *testing.T) {
 		if highest, err := s.HighestCounter(t.Context(), r); !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("HighestCounter = %d, %v after the token %d; want a permission error", highest, err, token)
 		}
-		filterNext(1, "/kv/quorum/:value")
+		filterNext(2, "/kv/quorum/:value") // the store may list them too, to delete expired ones
 		if page, err := s.ListValues(t.Context(), r, ""); !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("ListValues = %q, %v; want a permission error", page.Names, err)
 		}
