@@ -82,3 +82,31 @@ func TestLeaseIsResumedWhileTheAddedStoresAreDownBeforeAChange(t *testing.T) {
 		mustResume(t, receiver, mustMarshal(t, must(t, sender, "k")))
 	})
 }
+
+// The receiver releases the transfer lock in the old set only, because the change has been abandoned.
+func TestLeaseIsResumedOnlyOnceIfAnAbandonedChangeIsRepeated(t *testing.T) {
+	inBubble(t, 6, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, otherStores}
+		r.advance(0, quorum.ChangeJoining)
+		data := mustMarshal(t, must(t, r.client(), "k"))
+		r.change(quorum.ChangeOld)
+		first := mustResume(t, r.client(), data)
+		r.advance(0, quorum.ChangeJoining)
+		r.checkSpentWhileOpening(data, first)
+	})
+}
+
+// The only store of the new set misses the release of the transfer lock before the change begins.
+func TestLeaseIsResumedOnlyOnceIfTheRemainingStoreMissedARelease(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.allowHandovers()
+		r := rollout{b, threeStores, layout{stores: []int{0}}}
+		data := mustMarshal(t, must(t, r.client(), "k"))
+		links := rollout{b.view(), r.old, r.new}
+		links.inject(onKey(storetest.VerbRelease, transferKey(t, data), refuseConnection), 0)
+		first := mustResume(t, links.client(), data)
+		r.advance(0, quorum.ChangeJoining)
+		r.checkSpentWhileOpening(data, first)
+	})
+}
