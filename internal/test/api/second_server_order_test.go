@@ -1,0 +1,26 @@
+package api_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// The superseded c is accepted before the page of b overturns the round. The request to a belongs to the next round.
+func TestGrantOfAnOverturnedRoundGivesNoLowerToken(t *testing.T) {
+	for _, order := range []quorum.Order{quorum.QuorumAtOnce, quorum.InOrder, quorum.FirstThenRest} {
+		t.Run(order.String(), func(t *testing.T) {
+			inUsedSet(t, func(t *testing.T, b *bed) {
+				key, near := b.keyWithOrder(2, 1, 0), b.lockerOf(b.withOtherC(emptyServer("c")))
+				requireOneHolder(t, 2*time.Minute, 5*time.Second, near)
+				last := b.acquireAbove(near, key, 0)
+				v := b.distantView(300*time.Millisecond, 300*time.Millisecond)
+				distant := b.lockerOf(mustCombine(t, quorum.Consensus(), v.members()...))
+				if lease, err := distant.TryAcquire(t.Context(), key, quorum.AskOrder(order)); err == nil && lease.Token() <= last {
+					t.Errorf("token %d after %d", lease.Token(), last)
+				}
+			})
+		})
+	}
+}
