@@ -157,6 +157,7 @@ func (b *backend) initialize(ctx context.Context, stores []string) error {
 	err := b.forStores(ctx, "init", stores, b.recovery.PrepareInit(ctx))
 	if err == nil {
 		_ = b.values.RestoreNew(ctx) // locks do not depend on it, and the next client resumes it
+		b.roster.Start()             // without numbers, a client of another deployment could adopt a store
 		b.reportAdvice()
 	}
 	return err

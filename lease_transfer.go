@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
@@ -83,6 +84,7 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 	s.ttl = max(s.ttl, h.Transfer.TTL)
 	transfer, err := c.resume(ctx, *h.Transfer, s)
 	if errors.Is(err, ErrNotHeld) {
+		c.locker.backend().releaseRemainder(ctx, *h.Transfer)
 		return nil, withReasons(err, func(e *OpError) { e.reasons = []error{errAlreadyResumed} })
 	}
 	if err != nil {
@@ -107,6 +109,14 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 	}
 	lease.abandon()
 	return nil, lease.opError(c.settings.op, c.locker.whyInterrupted())
+}
+
+// releaseRemainder releases the votes of a spent transfer lock, which the attempt to confirm it has extended.
+// They could otherwise last until a membership change makes them a quorum.
+func (b *backend) releaseRemainder(ctx context.Context, transfer handover.Lease) {
+	r := b.request(transfer.Key)
+	r.Owner, r.TTL = Owner{ID: OwnerID(transfer.ID()), Attempt: math.MaxUint32}, transfer.TTL
+	fanOut(context.WithoutCancel(ctx), r.Limit, b.set.leaves, func(ctx context.Context, s Store) (struct{}, error) { return struct{}{}, s.Release(ctx, r) })
 }
 
 // acquireGuard waits for other calls of Resume with the same data, but not for unavailable stores.

@@ -61,7 +61,7 @@ func (r *Round) newsFor(i int) map[string]number {
 		return nil
 	}
 	for j, name := range r.names {
-		if n := r.leaves[j].announce; j != i && l.page.Names[name].before(n) {
+		if n := r.leaves[j].announce; j != i && l.page.Names[name].before(n) && !r.conflict(i, j) {
 			news[name] = n
 		}
 	}

@@ -18,13 +18,16 @@ const maxPatience = 250 * time.Millisecond
 // Round is one comparison of the stores' numbers. It needs one request to each store if they agree.
 type Round struct {
 	*Roster
-	began    clock.Instant
-	leaves   []leaf
-	allTried chan struct{} // closed once a reading of each store has ended
+	began      clock.Instant
+	leaves     []leaf
+	allTried   chan struct{} // closed once a reading of each store has ended
+	quorumRead chan struct{} // closed once a quorum has been read, or all stores have been tried
 	// overturned is set if a store that was accepted is then rejected. No later grant of the round
 	// counts then, because it could complete a quorum with that store's.
 	overturned atomic.Bool
-	publishing chan struct{} // has an element while publish runs
+	publishing chan struct{}   // has an element while publish runs
+	hurried    context.Context // canceled once verdicts no longer wait for slow stores
+	hurry      context.CancelFunc
 
 	state   sync.Mutex // guards the leaves and untried
 	untried int
@@ -54,7 +57,8 @@ var ErrUnverified = errors.New("a server of this set has been replaced or restor
 
 func newRound(r *Roster, now clock.Instant) *Round {
 	n := len(r.stores)
-	round := &Round{Roster: r, began: now, leaves: make([]leaf, n), untried: n, allTried: make(chan struct{}), publishing: make(chan struct{}, 1)}
+	round := &Round{Roster: r, began: now, leaves: make([]leaf, n), untried: n, quorumRead: make(chan struct{}), allTried: make(chan struct{}), publishing: make(chan struct{}, 1)}
+	round.hurried, round.hurry = context.WithCancel(context.Background())
 	for i := range round.leaves {
 		round.leaves[i].exam, round.leaves[i].takesPart = &exam{done: make(chan struct{})}, r.stores[i] != nil
 	}
@@ -73,6 +77,9 @@ func (r *Round) latest(i int) *exam {
 	defer r.state.Unlock()
 	return r.leaves[i].exam
 }
+
+// Hurry ends the wait for the pages of slow stores.
+func (r *Round) Hurry() { r.hurry() }
 
 // Accepts reports whether the grants of a leaf are already known to count.
 func (r *Round) Accepts(leaf int) bool {
@@ -163,9 +170,11 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 		return
 	}
 	defer r.delayClose()()
+	<-r.quorumRead // the readings have timeouts
 	select {
 	case <-r.allTried:
 	case <-patience.Done():
+	case <-r.hurried.Done():
 	}
 	for j := range r.leaves {
 		if earlier := r.contradicted(j, i); earlier != nil && earlier.wait(r.ctx) == nil {
@@ -192,6 +201,13 @@ func (r *Round) read(i int, repeat bool) (takesPart bool, err error) {
 	if !repeat {
 		if r.untried--; r.untried == 0 {
 			close(r.allTried)
+		}
+	}
+	select {
+	case <-r.quorumRead:
+	default:
+		if r.untried == 0 || r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil || !r.leaves[j].takesPart }) {
+			close(r.quorumRead)
 		}
 	}
 	return l.takesPart, err

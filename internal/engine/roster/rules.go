@@ -34,6 +34,9 @@ func (r *Round) judge(i int, decide func(error)) error {
 	if outsider && !quarantined {
 		return r.dispute(i, true) // nothing is written, because that would disrupt the other deployment
 	}
+	if p.Own.isZero() && highest.isZero() && r.isListedTwice(i, record) {
+		return nil // this client cannot know which name is right
+	}
 	if outsider || !numbered || p.Own.before(highest) {
 		// If another client has numbered the server since it was read, that client's page applies.
 		next := r.renumbered(i, p, highest, record.Step)
@@ -61,13 +64,30 @@ func (r *Round) judge(i int, decide func(error)) error {
 	return r.verdict(i, p, record)
 }
 
+// isListedTwice reports whether the server of a leaf, whose record is given, also responds as another leaf.
+func (r *Round) isListedTwice(i int, record core.Response) bool {
+	for j := range r.leaves {
+		r.state.Lock()
+		responded := r.leaves[j].page != nil
+		r.state.Unlock()
+		if j == i || !responded || record.Server == "" {
+			continue
+		}
+		if other, err := r.readRecord(j); err == nil && other.Server == record.Server {
+			return true
+		}
+	}
+	return false
+}
+
 // renumbered returns the page p of a leaf with a number above highest. step is the store's record.
 //
 // A server that returns to an earlier state, as after a restore, also has an outdated number. That is
 // no dispute, and it shows in a new quarantine or in a base that is later than highest.
 func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
 	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
-	if !highest.isZero() && (!numbered || p.Own.before(highest)) {
+	addedDirectory := p.Own.isZero() && r.client.OldFingerprint != 0 && r.client.Stores[i].Traits().Local
+	if !highest.isZero() && !addedDirectory && (!numbered || p.Own.before(highest)) {
 		keptItsData := step.Quarantine == p.Quarantine
 		if voting {
 			keptItsData = step.Base <= highest.Time
