@@ -158,6 +158,7 @@ func (b *backend) initialize(ctx context.Context, stores []string) error {
 	if err == nil {
 		_ = b.values.RestoreNew(ctx) // locks do not depend on it, and the next client resumes it
 		b.roster.Start()             // without numbers, a client of another deployment could adopt a store
+		b.roster.Wait(ctx)
 		b.reportAdvice()
 	}
 	return err

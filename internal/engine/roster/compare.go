@@ -1,5 +1,7 @@
 package roster
 
+import "slices"
+
 // This file compares the pages that a round has read.
 
 // view returns the page of a leaf, and the highest number for its name. Conflicting pages count only against an outsider.
@@ -52,20 +54,24 @@ func (r *Round) isOutsider(i int) bool {
 	return support <= 0
 }
 
-// newsFor returns the numbers that a leaf lacks, by name. A leaf learns none before the rules have been applied to it.
-func (r *Round) newsFor(i int) map[string]number {
+// newsFor returns the numbers that a leaf lacks, by name, and whether its page needs to be written. A leaf
+// learns nothing before the rules have been applied to it.
+func (r *Round) newsFor(i int) (news map[string]number, outdated bool) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	news, l := map[string]number{}, &r.leaves[i]
 	if l.announce.isZero() {
-		return nil
+		return nil, false
+	}
+	for name := range l.page.Names {
+		outdated = outdated || !slices.Contains(r.names, name)
 	}
 	for j, name := range r.names {
 		if n := r.leaves[j].announce; j != i && l.page.Names[name].before(n) && !r.conflict(i, j) {
 			news[name] = n
 		}
 	}
-	return news
+	return news, outdated || len(news) > 0
 }
 
 // supersededAndHeard reports whether a leaf is superseded although a client of any quorum that includes it

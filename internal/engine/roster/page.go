@@ -1,6 +1,10 @@
 package roster
 
-import "cmp"
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
 
 // number identifies the data of one server. The zero value precedes all others.
 type number struct {
@@ -37,8 +41,10 @@ type page struct {
 	Disputed bool `json:"disputed,omitempty"`
 }
 
-// learn records the numbers of other stores, unless it has higher ones.
-func (p *page) learn(numbers map[string]number) {
+// learn records the numbers of other stores, unless it has higher ones. It forgets the stores that are not
+// members, so that a later membership change can give their names to new servers.
+func (p *page) learn(numbers map[string]number, members []string) {
+	maps.DeleteFunc(p.Names, func(name string, _ number) bool { return !slices.Contains(members, name) })
 	if p.Names == nil {
 		p.Names = map[string]number{}
 	}

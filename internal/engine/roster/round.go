@@ -11,26 +11,30 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
-// maxPatience limits how long a verdict waits for the pages of slow stores. It does not settle for those of a
-// quorum, because the only store that knows a second server may be another one.
-const maxPatience = 250 * time.Millisecond
+const (
+	// maxPatience limits how long a verdict waits for further pages once it has those of a quorum. After an outage,
+	// another store may be the only one that knows a second server. A store that hangs delays each round that much.
+	maxPatience = 50 * time.Millisecond
+	// readGrace limits how long Close waits for a store's page.
+	readGrace = 250 * time.Millisecond
+)
 
 // Round is one comparison of the stores' numbers. It needs one request to each store if they agree.
 type Round struct {
 	*Roster
-	began      clock.Instant
-	leaves     []leaf
-	allTried   chan struct{} // closed once a reading of each store has ended
-	quorumRead chan struct{} // closed once a quorum has been read, or all stores have been tried
+	began       clock.Instant
+	leaves      []leaf
+	allTried    chan struct{}   // closed once a reading of each store has ended
+	enoughRead  context.Context // canceled once verdicts no longer wait for pages; see maxPatience
+	stopWaiting context.CancelFunc
 	// overturned is set if a store that was accepted is then rejected. No later grant of the round
 	// counts then, because it could complete a quorum with that store's.
 	overturned atomic.Bool
-	publishing chan struct{}   // has an element while publish runs
-	hurried    context.Context // canceled once verdicts no longer wait for slow stores
-	hurry      context.CancelFunc
+	publishing chan struct{} // has an element while publish runs
 
-	state   sync.Mutex // guards the leaves and untried
-	untried int
+	state     sync.Mutex // guards the leaves and the following fields
+	untried   int
+	hasQuorum bool
 }
 
 // leaf is what a round knows about one store.
@@ -57,8 +61,8 @@ var ErrUnverified = errors.New("a server of this set has been replaced or restor
 
 func newRound(r *Roster, now clock.Instant) *Round {
 	n := len(r.stores)
-	round := &Round{Roster: r, began: now, leaves: make([]leaf, n), untried: n, quorumRead: make(chan struct{}), allTried: make(chan struct{}), publishing: make(chan struct{}, 1)}
-	round.hurried, round.hurry = context.WithCancel(context.Background())
+	round := &Round{Roster: r, began: now, leaves: make([]leaf, n), untried: n, allTried: make(chan struct{}), publishing: make(chan struct{}, 1)}
+	round.enoughRead, round.stopWaiting = context.WithCancel(context.Background())
 	for i := range round.leaves {
 		round.leaves[i].exam, round.leaves[i].takesPart = &exam{done: make(chan struct{})}, r.stores[i] != nil
 	}
@@ -77,9 +81,6 @@ func (r *Round) latest(i int) *exam {
 	defer r.state.Unlock()
 	return r.leaves[i].exam
 }
-
-// Hurry ends the wait for the pages of slow stores.
-func (r *Round) Hurry() { r.hurry() }
 
 // Accepts reports whether the grants of a leaf are already known to count.
 func (r *Round) Accepts(leaf int) bool {
@@ -159,9 +160,9 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 			close(e.done)
 		})
 	}
-	patience, cancel := context.WithTimeout(r.ctx, min(r.client.Request.Limit/4, maxPatience))
+	grace, cancel := context.WithTimeout(r.ctx, readGrace)
 	defer cancel()
-	context.AfterFunc(patience, allowClose) // ends immediately
+	context.AfterFunc(grace, allowClose) // ends immediately
 	if takesPart, err := r.read(i, e.repeat); !takesPart {
 		decide(nil)
 		return
@@ -169,15 +170,10 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 		decide(err)
 		return
 	}
+	<-r.enoughRead.Done() // the readings have timeouts
 	defer r.delayClose()()
-	<-r.quorumRead // the readings have timeouts
-	select {
-	case <-r.allTried:
-	case <-patience.Done():
-	case <-r.hurried.Done():
-	}
 	for j := range r.leaves {
-		if earlier := r.contradicted(j, i); earlier != nil && earlier.wait(r.ctx) == nil {
+		if earlier := r.contradicted(j, i); earlier != nil && isVerdict(earlier.wait(r.ctx)) {
 			_ = r.examineAgain(j, earlier).wait(r.ctx) // a rejection overturns the round
 		}
 	}
@@ -201,14 +197,13 @@ func (r *Round) read(i int, repeat bool) (takesPart bool, err error) {
 	if !repeat {
 		if r.untried--; r.untried == 0 {
 			close(r.allTried)
+			r.stopWaiting()
 		}
 	}
-	select {
-	case <-r.quorumRead:
-	default:
-		if r.untried == 0 || r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil || !r.leaves[j].takesPart }) {
-			close(r.quorumRead)
-		}
+	needsNoReading := func(j int) bool { return r.leaves[j].page != nil || !r.leaves[j].takesPart }
+	if !r.hasQuorum && r.client.Set.IsQuorum(needsNoReading) {
+		r.hasQuorum = true
+		time.AfterFunc(min(r.client.Request.Limit/4, maxPatience), r.stopWaiting) // ends immediately
 	}
 	return l.takesPart, err
 }

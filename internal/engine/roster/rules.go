@@ -86,8 +86,7 @@ func (r *Round) isListedTwice(i int, record core.Response) bool {
 // no dispute, and it shows in a new quarantine or in a base that is later than highest.
 func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
 	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
-	addedDirectory := p.Own.isZero() && r.client.OldFingerprint != 0 && r.client.Stores[i].Traits().Local
-	if !highest.isZero() && !addedDirectory && (!numbered || p.Own.before(highest)) {
+	if !highest.isZero() && (!numbered || p.Own.before(highest)) {
 		keptItsData := step.Quarantine == p.Quarantine
 		if voting {
 			keptItsData = step.Base <= highest.Time
@@ -156,8 +155,8 @@ func (r *Round) publish() {
 	defer func() { <-r.publishing }()
 	var all sync.WaitGroup
 	for i := range r.leaves {
-		if news := r.newsFor(i); len(news) > 0 {
-			all.Go(func() { _, _ = r.update(i, func(p *page) { p.learn(news) }) }) // ends with its calls
+		if news, outdated := r.newsFor(i); outdated {
+			all.Go(func() { _, _ = r.update(i, func(p *page) { p.learn(news, r.names) }) }) // ends with its calls
 		}
 	}
 	all.Wait()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,7 +101,10 @@ func TestSlowStoresDoNotDeliverALockWithinItsMargin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.set(storetest.On(storetest.Verbs(storetest.VerbAcquire, storetest.VerbExtend), storetest.LateReply(6*time.Second)))
+		slow := func(c storetest.Call) bool { // the lease would expire while Resume waits for a slow transfer lock
+			return (c.Verb == storetest.VerbAcquire || c.Verb == storetest.VerbExtend) && !strings.HasPrefix(c.Request.Key, "#transfer:")
+		}
+		p.set(storetest.On(slow, storetest.LateReply(6*time.Second)))
 		if _, err := p.Resume(t.Context(), data); !errors.Is(err, quorum.ErrNoQuorum) {
 			t.Errorf("Resume = %v, want ErrNoQuorum", err)
 		}
