@@ -87,7 +87,7 @@ func (r *Round) isListedTwice(i int, record core.Response) bool {
 func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
 	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
 	if !highest.isZero() && (!numbered || p.Own.before(highest)) {
-		keptItsData := step.Quarantine == p.Quarantine
+		keptItsData := step.Quarantine == p.Quarantine && p.Own.Time < highest.Time // a tie can be its own earlier number
 		if voting {
 			keptItsData = step.Base <= highest.Time
 		}
