@@ -31,7 +31,7 @@ func (s *Store) Advice() []string {
 		all = append(all, "idle rows cannot be deleted; grant DELETE on "+s.schema+".lock")
 	}
 	if s.allowsPlaintext {
-		all = append(all, "the DSN specifies certificates, but its sslmode allows connections without TLS; use sslmode=verify-full")
+		all = append(all, "the DSN specifies certificates, but its sslmode allows connections without TLS; use sslmode=verify-full, or remove the certificate parameters")
 	}
 	if s.limits.Doubles {
 		all = append(all, "the *sql.DB has an unknown driver that may resend requests, so every release leaves "+

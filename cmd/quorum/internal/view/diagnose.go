@@ -31,7 +31,7 @@ func Diagnose(status *quorum.Status, s quorum.StoreStatus, wasUsed bool) string 
 	case s.Err == nil && !CanLock(status) && HasMismatch(status.Stores):
 		return "uninitialized, or lost its data; resolve the configuration mismatch first"
 	case s.Err == nil:
-		return "possible data loss; the store rejoins automatically"
+		return "possible data loss; the store rejoins automatically; if it has lost nothing, check its address, database and prefix"
 	}
 	cause, kind := Printable(RootCause(s.Name, s.Err)), failure.Of(s.Err)
 	switch timeout := AsTimeout(s.Err); {
