@@ -4,6 +4,6 @@ go 1.27.0
 
 require (
 	github.com/pelletier/go-toml/v2 v2.4.3
-	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
+	github.com/quorumlock/quorum v0.0.0-20270108135535-17c4d875e533
 	go.yaml.in/yaml/v4 v4.0.0
 )

@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
+	github.com/quorumlock/quorum v0.0.0-20270108135535-17c4d875e533
 	github.com/robfig/cron/v3 v3.0.1
 )

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/hashicorp/consul/api v1.35.0
-	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
+	github.com/quorumlock/quorum v0.0.0-20270108135535-17c4d875e533
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
+	github.com/quorumlock/quorum v0.0.0-20270108135535-17c4d875e533
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

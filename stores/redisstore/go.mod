@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108102650-4539729d9a44
+	github.com/quorumlock/quorum v0.0.0-20270108135535-17c4d875e533
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
