@@ -208,6 +208,7 @@ func TestCloseWaitsUntilLossOfValuesIsLogged(t *testing.T) {
 		log.SetOutput(out)
 		l := b.locker(quorum.Observe(nil))
 		runJobs(t, l, 1)
+		b.settle() // a restart while the servers are being numbered can cost another quarantine
 		b.restart(false, 0, 1, 2)
 		_ = l.Check(t.Context()) // starts the quarantines
 		time.Sleep(2 * time.Minute)
