@@ -18,6 +18,7 @@ require (
 	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20270108135535-17c4d875e533
 	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20270108135535-17c4d875e533
 	github.com/redis/go-redis/v9 v9.24.1
+	github.com/robfig/cron/v3 v3.0.1
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0

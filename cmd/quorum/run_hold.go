@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/ticks"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
@@ -116,8 +117,14 @@ func (r *runFlags) shouldReportMissedTick(ctx context.Context, s *session, key s
 }
 
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fileWatcher, key string, environ []string, holder *job.Holder, signals <-chan os.Signal) error {
+	if err := r.checkEnvironmentSize(s, key); err != nil {
+		return err
+	}
 	var once *onceLock // set even if a signal discards the lock
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {
+		if err := s.checkNumber(ctx, key, r.once); err != nil {
+			return nil, err
+		}
 		held, err := r.acquireFollowing(ctx, s, watcher, key)
 		once, _ = held.(*onceLock)
 		return held, err
@@ -133,6 +140,8 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		return nil
 	case errors.Is(err, quorum.ErrTickTooOld):
 		return fmt.Errorf("tick %q predates the recorded history of %q and may have already completed; use --again to run it anyway", r.once, key)
+	case errors.Is(err, ticks.ErrOtherZone):
+		return &exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("%w, or add --again to run the job anyway", err)}
 	case errors.Is(err, quorum.ErrHeld) && r.shouldReportMissedTick(ctx, s, key):
 		return &exit.Error{Code: r.conflictCode, Err: fmt.Errorf("tick %q has not completed: %w", r.once, err)}
 	case err != nil:
@@ -259,16 +268,16 @@ func (r *runFlags) acquire(ctx context.Context, locker *quorum.Locker, key strin
 	if r.minHold > 0 {
 		options = append(options, quorum.MinHold(r.minHold))
 	}
-	if len(r.also) > 0 {
-		return acquireAll(ctx, locker, key, r.also, options)
-	}
 	if r.once != "" {
 		if r.again {
 			options = append(options, quorum.Again())
 		}
 		options = append(options, quorum.Margin(time.Microsecond)) // the default would add to --margin, which the supervisor applies
 		options = append(options, labelWithTick(r.label, r.once)...)
-		return acquireOnce(ctx, locker, key, r.once, options)
+		return orNil(r.acquireTickAndKeys(ticks.WithStart(ctx, key, r.start), locker, key, options))
+	}
+	if len(r.also) > 0 {
+		return acquireAll(ctx, locker, key, r.also, options)
 	}
 	if r.slots == 0 {
 		return orNil(locker.Acquire(ctx, key, options...))
@@ -293,8 +302,9 @@ func (r *runFlags) mode() string {
 
 // keysOf returns the keys that are held.
 func keysOf(held lock) (keys []string) {
-	s, ok := held.(lockGroup)
-	if !ok {
+	s, ok := held.(interface{ Leases() []*quorum.Lease })
+	_, isSlot := held.(*quorum.Slot)
+	if !ok || isSlot {
 		return []string{held.Key()}
 	}
 	for _, lease := range s.Leases() {

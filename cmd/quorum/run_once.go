@@ -3,96 +3,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-	_ "time/tzdata" // the binary is often copied into images without zone files
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
-
-// tickOf returns the name of the current minute, hour, day, week or month, or otherwise text
-// itself. Days follow the local time zone, as in cron. Hours use UTC because a local hour repeats
-// when daylight saving time ends.
-func tickOf(text string, now time.Time) (string, error) {
-	period := periodName(text)
-	switch period {
-	case "minute":
-		return now.UTC().Format("2006-01-02T15:04Z"), nil
-	case "hour":
-		return now.UTC().Format("2006-01-02T15Z"), nil
-	case "day":
-		return now.Format(time.DateOnly), nil
-	case "week":
-		year, week := now.ISOWeek()
-		return fmt.Sprintf("%d-W%02d", year, week), nil
-	case "month":
-		return now.Format("2006-01"), nil
-	}
-	if period == "" || unsupportedPeriods().MatchString(period) || isMisspelledPeriod(period) {
-		return "", exit.Usagef("--once %q is not a supported period, so the command would run only once; use minute, hour, day, week or month, or a unique tick name", text)
-	}
-	return text, nil
-}
-
-// periodName returns the value of --once in lower case, without the whitespace, quotes and byte order
-// mark that an environment file may add. Otherwise " day" would name a tick that runs only once.
-func periodName(text string) string {
-	return strings.ToLower(strings.Trim(text, " \t\r\n\u00a0\ufeff\"'"))
-}
-
-// unsupportedPeriods matches unsupported ways of writing a recurring period.
-var unsupportedPeriods = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)^(.*[*%@].*|minutely|hourly|daily|nightly|weekly|monthly|quarterly|yearly|annually|quarter|year|yesterday|today|tomorrow|tonight|(mid)?night|noon|now|always|once|week(day|end)s?|(mon|tues|wednes|thurs|fri|satur|sun)days?|(second|minute|hour|day|week|month|year)s?[,;.]?|\d+ ?([smhdwy]|(sec(ond)?|min(ute)?|hr|hour|day|week|month|year)s?))$`)
-})
-
-// isMisspelledPeriod reports whether text has no digits and is one edit or transposition away from the
-// name of a period. An edit must preserve the first letter, so "may" does not match "day".
-func isMisspelledPeriod(text string) bool {
-	if text == "" || strings.ContainsAny(text, "0123456789") {
-		return false
-	}
-	for _, word := range []string{"minute", "hour", "day", "week", "month", "hourly", "daily", "nightly", "weekly", "monthly", "yearly"} {
-		if text[0] == word[0] && editDistance(text, word) <= 1 {
-			return true
-		}
-		for i := range len(word) - 1 {
-			if text == word[:i]+word[i+1:i+2]+word[i:i+1]+word[i+2:] {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// checkTimeZone returns an error if the period of --once depends on a local time zone that could
-// not be loaded. Go silently falls back to UTC, so machines would disagree about the tick.
-func checkTimeZone(period string) error {
-	if !slices.Contains([]string{"day", "week", "month"}, periodName(period)) || time.Local.String() != "UTC" {
-		return nil
-	}
-	source := "TZ"
-	zone, set := os.LookupEnv(source)
-	if !set {
-		source = "/etc/localtime"
-		zone, _ = os.Readlink(source) // without the link, UTC is intended
-	}
-	if name := strings.TrimPrefix(zone, ":"); name == "" || slices.Contains([]string{"UTC", "UTC0", "UTC+0", "UTC-0"}, strings.ToUpper(path.Base(name))) {
-		return nil
-	}
-	return exit.Usagef("--once %s: cannot load the time zone %q from %s; set TZ to an IANA name such as America/Los_Angeles or UTC", period, zone, source)
-}
 
 var (
 	errTickCompleted = errors.New("the tick has already completed")
@@ -104,35 +26,40 @@ type onceLock struct {
 	*quorum.Lease
 	tick    string
 	held    chan *quorum.Lease
-	outcome chan error // receives the result of the child process
-	ended   chan error // receives the result of Once
-	cancel  func()     // limits further attempts to record a success to a few seconds
-	err     error      // the error from Once, unless the child process failed
+	outcome chan error    // receives the result of the child process
+	ended   chan struct{} // closed when Once has returned
+	cancel  func()        // limits further attempts to record a success to a few seconds
+	err     error         // the error from Once, unless the child process failed
+
+	also *quorum.Group   // the keys of --also, or nil
+	ctx  context.Context // canceled when the lease or one of those keys is lost
 }
 
 // acquireOnce acquires the lock, or returns errTickCompleted if the tick has completed. ctx bounds only the
 // wait for the lock.
-func acquireOnce(ctx context.Context, locker *quorum.Locker, key, tick string, options []quorum.Option) (lock, error) {
-	o := &onceLock{tick: tick, held: make(chan *quorum.Lease), outcome: make(chan error, 1), ended: make(chan error, 1)}
+func acquireOnce(ctx context.Context, locker *quorum.Locker, key, tick string, options []quorum.Option) (*onceLock, error) {
+	o := &onceLock{tick: tick, held: make(chan *quorum.Lease), outcome: make(chan error, 1), ended: make(chan struct{})}
 	onceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	o.cancel = cancel
 	detach := context.AfterFunc(ctx, cancel) // ends immediately
 	go func() {                              // ends when the lock has been released, or with the process
+		defer close(o.ended)
 		defer cancel()
-		o.ended <- locker.Once(onceCtx, key, tick, func(_ context.Context, lease *quorum.Lease) error {
+		err := locker.Once(onceCtx, key, tick, func(_ context.Context, lease *quorum.Lease) error {
 			o.held <- lease
 			return <-o.outcome
 		}, options...)
+		if !errors.Is(err, errChildFailed) {
+			o.err = err
+		}
 	}()
 	select {
 	case o.Lease = <-o.held:
 		detach()
+		o.ctx = o.Lease.Context()
 		return o, nil
-	case err := <-o.ended:
-		if err == nil {
-			err = errTickCompleted
-		}
-		return nil, err
+	case <-o.ended:
+		return nil, cmp.Or(o.err, errTickCompleted)
 	}
 }
 
@@ -151,10 +78,7 @@ func (o *onceLock) end(result job.Result, lost error) {
 			if slices.Contains(terminationSignals, sig) {
 				o.cancel()
 			}
-		case err := <-o.ended:
-			if !errors.Is(err, errChildFailed) {
-				o.err = err
-			}
+		case <-o.ended:
 			return
 		}
 	}
@@ -169,8 +93,41 @@ func (o *onceLock) abandon() {
 	}
 }
 
-// Release returns the result of the release that end performed.
-func (o *onceLock) Release(context.Context) error { return o.err }
+// add makes the keys of --also part of the lock.
+func (o *onceLock) add(also *quorum.Group) {
+	ctx, cancel := context.WithCancelCause(o.ctx)
+	context.AfterFunc(also.Context(), func() { cancel(context.Cause(also.Context())) }) // ends immediately
+	o.also, o.ctx = also, ctx
+}
+
+func (o *onceLock) Context() context.Context { return o.ctx }
+
+func (o *onceLock) Err() error {
+	if err := o.Lease.Err(); err != nil || o.also == nil {
+		return err
+	}
+	return o.also.Err()
+}
+
+func (o *onceLock) Remaining() time.Duration {
+	if o.also == nil {
+		return o.Lease.Remaining()
+	}
+	return min(o.Lease.Remaining(), o.also.Remaining())
+}
+
+// Leases returns the leases of all keys.
+func (o *onceLock) Leases() []*quorum.Lease { return append(o.also.Leases(), o.Lease) }
+
+// Release releases the keys of --also, and returns the result of Once. Before end, it abandons the tick.
+func (o *onceLock) Release(ctx context.Context) error {
+	o.abandon()
+	<-o.ended
+	if o.also == nil {
+		return o.err
+	}
+	return errors.Join(o.err, o.also.Release(ctx))
+}
 
 // maxLabel is the limit of quorum.Label in bytes.
 const maxLabel = 200

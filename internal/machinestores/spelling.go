@@ -17,16 +17,16 @@ func SimilarSetting(name string) (setting string) {
 	best := 3
 	for _, candidate := range SettingNames {
 		want := plain.Replace(candidate)
-		if d := editDistance(name, want); d < best && (d < 2 || len(want) > 7) {
+		if d := EditDistance(name, want); d < best && (d < 2 || len(want) > 7) {
 			setting, best = candidate, d
 		}
 	}
 	return setting
 }
 
-// editDistance returns the number of insertions, deletions, substitutions and transpositions of adjacent
+// EditDistance returns the number of insertions, deletions, substitutions and transpositions of adjacent
 // bytes that turn a into b.
-func editDistance(a, b string) int {
+func EditDistance(a, b string) int {
 	older, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

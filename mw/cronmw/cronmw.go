@@ -41,7 +41,8 @@ func New(ctx context.Context, c *cron.Cron, locks *quorum.Locker, logger cron.Lo
 // The context passed to fn is canceled when the lock is lost; see [mw.CompleteTick].
 //
 // A schedule such as "@every 5m" fires at multiples of its interval on the wall clock, regardless
-// of when the process started.
+// of when the process started. A job at a fixed hour runs once even if the clocks repeat that hour,
+// and when they change if they skip it. A machine whose time zone would repeat a run reports an error.
 //
 // Add waits up to 50 ms for [mw.RunningTick], and repeats it in the background until 15 seconds after
 // the scheduler has started. If another machine is running the current tick, a temporary entry
@@ -56,21 +57,14 @@ func (j *Jobs) Add(key, spec string, fn func(context.Context) error) (cron.Entry
 		return 0, err
 	}
 	// Only the scheduler has the parser, so the schedule is known only once it has been added.
-	if every, ok := j.cron.Entry(id).Schedule.(cron.ConstantDelaySchedule); ok {
+	if shared := sharedSchedule(j.cron.Entry(id).Schedule); shared != nil {
 		j.cron.Remove(id)
 		job = newJob() // the first one has no ID, so it does nothing if it has just fired
-		id = j.cron.Schedule(interval(every.Delay), job)
+		id = j.cron.Schedule(shared, job)
 	}
 	job.id = id
 	job.join()
 	return id, nil
-}
-
-// interval is a schedule that fires at the multiples of a duration.
-type interval time.Duration
-
-func (i interval) Next(t time.Time) time.Time {
-	return t.Truncate(time.Duration(i)).Add(time.Duration(i))
 }
 
 // job is a cron.Job that shares its ticks with other machines.
@@ -115,7 +109,7 @@ func (j *job) tick(at, until time.Time) {
 			return j.fn(ctx)
 		}
 	}
-	err := mw.CompleteTick(j.ctx, j.locks, j.key, at, until, fn)
+	err := mw.CompleteTick(j.withStart(at, until), j.locks, j.key, at, until, fn)
 	if earlier := j.unconfirmed.Swap(nil); earlier != nil {
 		j.report(earlier, j.confirm(earlier))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/ticks"
 	"github.com/quorumlock/quorum/mw"
 )
 
@@ -52,13 +53,15 @@ var (
 //
 // A DurationJob or "@every" schedule runs once per interval of the wall clock. It fires at the
 // start of each interval, unless options include WithStartAt. For schedules that skip days, weeks
-// or months, use WithStartAt to start all machines in the same one.
+// or months, use WithStartAt to start all machines in the same one. A time that the clocks skip runs
+// after the change. A machine whose time zone would repeat a run reports an error.
 func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedule gocron.JobDefinition, fn func(context.Context) error, options ...gocron.JobOption) (gocron.Job, error) {
 	if scheduler == nil {
 		return nil, fmt.Errorf("%w: the job %q has no scheduler", quorum.ErrInvalidOption, key)
 	}
 	j := &job{locks: locks, key: key, fn: fn, added: make(chan struct{}), turn: make(chan struct{}, 1)}
-	all := slices.Concat([]gocron.JobOption{gocron.WithName(key)}, alignment(schedule), options)
+	defaults := []gocron.JobOption{gocron.WithName(key), gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition)}
+	all := slices.Concat(defaults, alignment(schedule), options)
 	added, err := scheduler.NewJob(schedule, gocron.NewTask(j.run), append(all, gocron.WithDistributedJobLocker(j))...)
 	j.ticks.scheduler, j.ticks.job = scheduler, added
 	close(j.added)
@@ -136,7 +139,7 @@ func (j *job) Lock(ctx context.Context, _ string) (gocron.Lock, error) {
 // complete runs a tick. Its result includes the failure of an earlier tick that was left to another
 // machine, because gocron has no other way to report an error.
 func (j *job) complete(ctx context.Context, p *period, fn func(context.Context) error) error {
-	err := mw.CompleteTick(ctx, j.locks, j.key, p.at, p.until, fn)
+	err := mw.CompleteTick(j.withStart(ctx, p), j.locks, j.key, p.at, p.until, fn)
 	var lost error
 	if earlier := j.unconfirmed.Swap(nil); earlier != nil {
 		lost = j.confirm(ctx, earlier)
@@ -165,6 +168,15 @@ func (j *job) confirm(ctx context.Context, p *period) error {
 	return mw.Tick(ctx, j.locks, j.key, p.at, p.until, func(context.Context) error {
 		return fmt.Errorf("gocronmw: another machine started %q for %s, but did not complete it", j.key, p.at.UTC().Format(time.RFC3339))
 	})
+}
+
+// withStart lets Once detect machines in other time zones, unless the tick is the same in all of them
+// or is an additional run.
+func (j *job) withStart(ctx context.Context, p *period) context.Context {
+	if scheduled := p.at.Nanosecond() == 0; !scheduled || intervalOf(j.ticks.job.Schedule()) > 0 {
+		return ctx
+	}
+	return ticks.WithStart(ctx, j.key, ticks.Start{From: p.at, Until: p.until})
 }
 
 func (j *job) run() error {

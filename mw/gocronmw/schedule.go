@@ -6,6 +6,8 @@ import (
 
 	"github.com/go-co-op/gocron/v2"
 	"github.com/robfig/cron/v3"
+
+	"github.com/quorumlock/quorum/internal/schedules"
 )
 
 var crontabParser = cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
@@ -65,7 +67,7 @@ func previousTick(schedule gocron.JobSchedule, following []time.Time) time.Time 
 		return time.Time{}
 	}
 	if parsed, err := crontabParser.Parse(s.Crontab); err == nil && explains(parsed, following) {
-		return firstOccurrence(parsed, searchBack(parsed.Next, next))
+		return firstOccurrence(parsed, schedules.Previous(parsed.Next, next))
 	}
 	if len(following) < 2 {
 		return time.Time{}
@@ -89,7 +91,7 @@ func firstOccurrence(parsed cron.Schedule, at time.Time) time.Time {
 	if !nearClockChange(at) {
 		return at
 	}
-	if previous := searchBack(parsed.Next, at); previous.Format(time.DateTime) == at.Format(time.DateTime) {
+	if previous := schedules.Previous(parsed.Next, at); previous.Format(time.DateTime) == at.Format(time.DateTime) {
 		return previous
 	}
 	return at

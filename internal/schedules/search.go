@@ -1,13 +1,13 @@
-package gocronmw
+package schedules
 
 import "time"
 
 // maxGap exceeds the longest gap in a crontab, which is eight years for 29 February.
 const maxGap = 20 * 365 * 24 * time.Hour
 
-// searchBack returns the last tick before t, or the zero time if there is none. next returns the
+// Previous returns the last tick before t, or the zero time if there is none. next returns the
 // first tick after its argument, or the zero time. Ticks must be at least a second apart.
-func searchBack(next func(time.Time) time.Time, t time.Time) time.Time {
+func Previous(next func(time.Time) time.Time, t time.Time) time.Time {
 	hasTickAfter := func(from time.Time) bool {
 		tick := next(from)
 		return !tick.IsZero() && tick.Before(t)

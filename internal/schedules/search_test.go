@@ -1,4 +1,4 @@
-package gocronmw
+package schedules
 
 import (
 	"testing"
@@ -21,8 +21,8 @@ func TestSearchFindsUnevenTicks(t *testing.T) {
 	}
 	var want time.Time
 	for _, tick := range ticks {
-		if got := searchBack(next, tick); !got.Equal(want) {
-			t.Errorf("searchBack(%v) = %v, want %v", tick, got, want)
+		if got := Previous(next, tick); !got.Equal(want) {
+			t.Errorf("Previous(%v) = %v, want %v", tick, got, want)
 		}
 		want = tick
 	}

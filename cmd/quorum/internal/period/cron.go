@@ -1,0 +1,76 @@
+package period
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/robfig/cron/v3"
+
+	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/internal/schedules"
+)
+
+// isCronSchedule reports whether text is meant as a cron schedule, even if it is malformed.
+func isCronSchedule(text string) bool {
+	return regexp.MustCompile(`(?i)^(@|(CRON_)?TZ=|\d[\d,/-]*\s+\d[\d,/-]*(\s+\S+){3})|\*`).MatchString(text)
+}
+
+// cronTick returns the tick of the latest scheduled time. A start that is moments early counts for
+// the time that is about to come.
+func cronTick(text string, now time.Time) (Tick, error) {
+	schedule, location, err := parseCron(text)
+	if err != nil {
+		return Tick{}, fmt.Errorf("invalid cron schedule: %w; use the five fields of the crontab line, as in '0 3 * * *'", err)
+	}
+	if location != time.Local {
+		now = now.In(location)
+	}
+	next := schedule.Next(now)
+	at := schedules.Previous(schedule.Next, next)
+	if next.IsZero() || at.IsZero() {
+		return Tick{}, errors.New("the schedule has no date in the next five years")
+	}
+	if next.Sub(now) <= slackOf(next.Sub(at)) {
+		at, next = next, schedule.Next(next)
+	}
+	return Tick{Name: at.UTC().Format(time.RFC3339), End: next, Local: location == time.Local, Start: ticks.Start{From: at, Until: next}}, nil
+}
+
+func parseCron(text string) (schedules.Schedule, *time.Location, error) {
+	fields := strings.Fields(text)
+	last := &fields[len(fields)-1]
+	if strings.Contains(*last, "=") { // the parser would panic
+		return nil, nil, errors.New("nothing follows the time zone")
+	}
+	*last = withSundayAsZero(strings.ToLower(*last))
+	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
+	if err != nil {
+		return nil, nil, err
+	}
+	spec, ok := parsed.(*cron.SpecSchedule)
+	switch {
+	case !ok:
+		return nil, nil, errors.New("an interval has no time zone")
+	case schedules.EveryHour(spec.Hour):
+		return spec, spec.Location, nil
+	}
+	location := spec.Location
+	spec.Location = time.UTC
+	return schedules.WallClock{Times: spec, Location: location}, location, nil
+}
+
+// withSundayAsZero rewrites the weekday 7, which crontabs accept and robfig/cron does not.
+func withSundayAsZero(weekdays string) string {
+	items := strings.Split(weekdays, ",")
+	for i, item := range items {
+		if first, isRange := strings.CutSuffix(item, "-7"); isRange {
+			items[i] = first + "-6,0"
+		} else if item == "7" {
+			items[i] = "0"
+		}
+	}
+	return strings.Join(items, ",")
+}

@@ -1,0 +1,111 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+)
+
+// holdKey holds a key until the returned function is called.
+func holdKey(t *testing.T, set, key string) (release func()) {
+	mark := filepath.Join(t.TempDir(), "go")
+	r := begin(t, set, "run", key, "--", "sh", "-c", "echo started; until [ -e "+mark+" ]; do sleep 0.05; done")
+	eventually(t, time.Minute, "the holder to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
+	return func() {
+		if err := os.WriteFile(mark, nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		r.expect(0)
+	}
+}
+
+func TestPeriodicRunGivesUpWhenItsPeriodEnds(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	defer holdKey(t, set, "job")()
+	if r := run(t, set, "run", "--once", "1s", "job", "--", "true").expect(exit.Held); !strings.Contains(r.stderr.String(), "has not completed") {
+		t.Errorf("the missed tick is not reported: %q", r.stderr)
+	}
+}
+
+func TestAnotherTimeZoneIsAnErrorInsteadOfASecondRun(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	in := func(offset int, args ...string) *running {
+		t.Setenv("TZ", fmt.Sprintf("Etc/GMT%+d", -offset))
+		return run(t, set, append([]string{"run", "--once", "@yearly"}, args...)...)
+	}
+	in(1, "job", "--", "true").expect(0)
+	if r := in(-5, "job", "--", "false").expect(exit.Mismatch); !strings.Contains(r.stderr.String(), "UTC-05:00") || !strings.Contains(r.stderr.String(), "UTC+01:00") {
+		t.Errorf("the error does not name both zones: %q", r.stderr)
+	}
+	in(-5, "--again", "job", "--", "false").expect(1)
+}
+
+func TestRoundNumberIsATickOnlyInASeries(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "5", "job", "--", "false").expect(exit.Usage)
+	run(t, set, "run", "--once", "4", "job", "--", "true").expect(0)
+	run(t, set, "run", "--once", "5", "job", "--", "false").expect(1)
+}
+
+func TestJobsThatNameEachOtherRunOnceAndInTurn(t *testing.T) {
+	set, dir := stores(t), t.TempDir()
+	run(t, set, "init", "--yes").expect(0)
+	var machines []*running
+	for range 3 {
+		for job, other := range map[string]string{"backup": "vacuum", "vacuum": "backup"} {
+			script := fmt.Sprintf(`cd %s && mkdir busy && echo "$QUORUM_KEY" >>runs && sleep 0.2 && rmdir busy`, dir)
+			machines = append(machines, begin(t, set, "run", "--once", "v1", "--also", other, "--also", job, job, "--", "sh", "-c", script))
+		}
+	}
+	for _, r := range machines {
+		r.expect(0)
+	}
+	if runs, _ := os.ReadFile(filepath.Join(dir, "runs")); string(runs) != "backup\nvacuum\n" && string(runs) != "vacuum\nbackup\n" {
+		t.Errorf("runs = %q, want each job once", runs)
+	}
+}
+
+func TestTickWaitsForItsOtherKeysUnlessItHasCompleted(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "true").expect(0)
+	release := holdKey(t, set, "database")
+	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "false").expect(0)
+	run(t, set, "run", "--try", "--once", "v2", "--also", "database", "job", "--", "true").expect(exit.Held)
+	waiter := begin(t, set, "run", "--once", "v2", "--also", "database", "job", "--", "sh", "-c", "exit 3")
+	release()
+	waiter.expect(3)
+}
+
+func TestTickIsNotRecordedIfAnotherKeyIsLost(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	r := begin(t, set, "run", "--ttl", "5s", "--once", "v1", "--also", "database", "job", "--", "sh", "-c", `trap "exit 0" TERM; echo started; while :; do sleep 0.05; done`)
+	eventually(t, time.Minute, "the job to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
+	run(t, set, "force", "--yes", "database").expect(0)
+	r.expect(exit.Lost)
+	run(t, set, "run", "--once", "v1", "job", "--", "false").expect(1)
+}
+
+func TestTooManyKeysAreRejectedBeforeAnyIsAcquired(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	defer holdKey(t, set, "first")() // an acquisition would exit 75
+	args := []string{"run", "--try", "first"}
+	for i := range 260 {
+		args = append(args, fmt.Sprintf("--also=k%0499d", i))
+	}
+	if r := run(t, set, append(args, "--", "true")...).expect(exit.Usage); !strings.Contains(r.stderr.String(), "too many keys") {
+		t.Errorf("got %q", r.stderr)
+	}
+}

@@ -1,0 +1,69 @@
+package ticks
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// ErrOtherZone means that a machine in another time zone has already run a job for the current period.
+var ErrOtherZone = errors.New("the machines use different time zones")
+
+// Start describes how a machine derived a tick from its clock. Once stores the Start of a job's latest
+// run, because two machines can derive different ticks for the same occasion.
+type Start struct {
+	Tick string
+	// Neighbor is the adjacent tick if the run started within moments of their boundary.
+	Neighbor string
+	// From and Until are the time that the run accounts for, if the tick depends on the time zone of Until.
+	From, Until time.Time
+}
+
+// storedStart is the stored format of a Start. Times are in Unix seconds.
+type storedStart struct {
+	Tick     string `json:"tick"`
+	Neighbor string `json:"neighbor"`
+	From     int64  `json:"from"`
+	Until    int64  `json:"until"`
+	Offset   int    `json:"offset"` // of the time zone at Until, in seconds east of UTC
+}
+
+type startKey struct{ job string }
+
+// WithStart returns a context in which Locker.Once compares start with the latest run of job. Once sets
+// the field Tick.
+func WithStart(ctx context.Context, job string, start Start) context.Context {
+	return context.WithValue(ctx, startKey{job}, start)
+}
+
+// StartOf returns the value that WithStart has set for job.
+func StartOf(ctx context.Context, job string) (start Start, needed bool) {
+	start, _ = ctx.Value(startKey{job}).(Start)
+	return start, start != Start{}
+}
+
+// Encode returns the stored form of s.
+func (s Start) Encode() string {
+	_, offset := s.Until.Zone()
+	text, _ := json.Marshal(storedStart{s.Tick, s.Neighbor, s.From.Unix(), s.Until.Unix(), offset}) // strings and numbers cannot fail
+	return string(text)
+}
+
+// Repeats reports whether the latest run, given in its stored form, has completed the occasion of s
+// under another tick. The error matches [ErrOtherZone] if the reason is the time zone.
+func (s Start) Repeats(latest string, completed History) (bool, error) {
+	var other storedStart
+	if json.Unmarshal([]byte(latest), &other) != nil || !completed.Has(other.Tick) {
+		return false, nil
+	}
+	overlaps := s.From.Unix() < other.Until && other.From < s.Until.Unix()
+	ours := time.Unix(other.Until, 0).In(s.Until.Location())
+	if _, offset := ours.Zone(); overlaps && offset != other.Offset {
+		theirs := ours.In(time.FixedZone("", other.Offset))
+		return true, fmt.Errorf("%w: tick %q in UTC%s overlaps tick %q, which has completed in UTC%s; use the same time zone on all machines",
+			ErrOtherZone, s.Tick, ours.Format("-07:00"), other.Tick, theirs.Format("-07:00"))
+	}
+	return s.Neighbor == other.Tick && other.Neighbor == s.Tick, nil
+}

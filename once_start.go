@@ -1,0 +1,38 @@
+package quorum
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/quorumlock/quorum/internal/engine/ticks"
+)
+
+// repeatsLatestRun reports whether the job has completed this occasion under another tick; see
+// [ticks.Start]. If not, it records this run as the latest. A rerun with [Again] is never a repetition.
+func (c *onceCall) repeatsLatestRun(ctx context.Context, lease *Lease, history ticks.History) (bool, error) {
+	start, needed := ticks.StartOf(ctx, c.key)
+	if !needed {
+		return false, nil
+	}
+	start.Tick = c.tick
+	digest := sha256.Sum256([]byte(c.key))
+	latest, _, err := c.locker.useValue(ctx, "once", fmt.Sprintf("latest-%x%s", digest[:12], onceSuffix), lease, func(latest string) string {
+		if repeats, _ := start.Repeats(latest, history); repeats && !c.settings.again {
+			return latest
+		}
+		return start.Encode()
+	})
+	if err != nil {
+		if op := (*OpError)(nil); errors.As(err, &op) {
+			op.Key = c.key
+		}
+		return false, err
+	}
+	repeats, err := start.Repeats(latest, history)
+	if err != nil {
+		return true, c.locker.backend().opError("once", c.key, err)
+	}
+	return repeats, nil
+}
