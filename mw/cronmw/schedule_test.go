@@ -24,7 +24,6 @@ func runInZones(t *testing.T, spec, date string, days time.Duration, zones ...st
 		start, _ := time.Parse(time.DateOnly, date)
 		time.Sleep(time.Until(start.Add(12*time.Hour + time.Minute)))
 		store := memstore.New("memory", memstore.WithClock(clock.Go()))
-		defer store.Close()
 		for _, zone := range zones {
 			location, err := time.LoadLocation(zone)
 			if err != nil {

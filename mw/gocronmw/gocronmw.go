@@ -53,15 +53,14 @@ var (
 //
 // A DurationJob or "@every" schedule runs once per interval of the wall clock. It fires at the
 // start of each interval, unless options include WithStartAt. For schedules that skip days, weeks
-// or months, use WithStartAt to start all machines in the same one. A time that the clocks skip runs
-// after the change. A machine whose time zone would repeat a run reports an error.
+// or months, use WithStartAt to start all machines in the same one. A CronJob whose time the clocks
+// skip runs after the change. A machine whose time zone would repeat a run reports an error.
 func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedule gocron.JobDefinition, fn func(context.Context) error, options ...gocron.JobOption) (gocron.Job, error) {
 	if scheduler == nil {
 		return nil, fmt.Errorf("%w: the job %q has no scheduler", quorum.ErrInvalidOption, key)
 	}
 	j := &job{locks: locks, key: key, fn: fn, added: make(chan struct{}), turn: make(chan struct{}, 1)}
-	defaults := []gocron.JobOption{gocron.WithName(key), gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition)}
-	all := slices.Concat(defaults, alignment(schedule), options)
+	all := slices.Concat([]gocron.JobOption{gocron.WithName(key)}, defaultOptions(schedule), options)
 	added, err := scheduler.NewJob(schedule, gocron.NewTask(j.run), append(all, gocron.WithDistributedJobLocker(j))...)
 	j.ticks.scheduler, j.ticks.job = scheduler, added
 	close(j.added)

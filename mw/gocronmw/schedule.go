@@ -111,9 +111,10 @@ func intervalOf(schedule gocron.JobSchedule) time.Duration {
 	return 0
 }
 
-// alignment returns the options that make an interval fire at the boundaries that name its ticks.
+// defaultOptions returns the options that make an interval fire at the boundaries that name its ticks,
+// and that keep a crontab from omitting a run when the clocks go forward.
 // gocron reveals a definition only through a job, so a scheduler that never starts inspects it.
-func alignment(definition gocron.JobDefinition) []gocron.JobOption {
+func defaultOptions(definition gocron.JobDefinition) []gocron.JobOption {
 	probe, err := gocron.NewScheduler()
 	if err != nil {
 		return nil
@@ -123,11 +124,13 @@ func alignment(definition gocron.JobDefinition) []gocron.JobOption {
 	if err != nil {
 		return nil // the caller's scheduler reports the error
 	}
-	d := intervalOf(job.Schedule())
-	if d == 0 {
-		return nil
+	if d := intervalOf(job.Schedule()); d > 0 {
+		return []gocron.JobOption{gocron.WithStartAt(gocron.WithStartDateTimePast(time.Now().Truncate(d)))}
 	}
-	return []gocron.JobOption{gocron.WithStartAt(gocron.WithStartDateTimePast(time.Now().Truncate(d)))}
+	if _, ok := job.Schedule().(gocron.CronJobSchedule); ok {
+		return []gocron.JobOption{gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition)}
+	}
+	return nil
 }
 
 func matchesAtTime(at time.Time, atTimes []time.Time) bool {

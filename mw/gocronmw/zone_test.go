@@ -35,7 +35,6 @@ func TestDailyJobRunsOnceADayInAnyTimeZone(t *testing.T) {
 				eve, _ := time.Parse(time.DateOnly, c.eve)
 				time.Sleep(time.Until(eve.Add(12 * time.Hour)))
 				store := memstore.New("memory", memstore.WithClock(clock.Go()))
-				defer store.Close()
 				var runs, zoneErrors atomic.Int32
 				onError := gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) {
 					if !errors.Is(err, ticks.ErrOtherZone) {

@@ -1,4 +1,4 @@
-package api
+package api_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -33,7 +34,7 @@ func TestOnceComparesAStartWithTheLatestRun(t *testing.T) {
 		"another schedule":          {first: day(utc, 1), second: day(utc, 23), runs: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			locks := storetest.NewLocker(t)
+			locks := storetest.NewLocker(t, memstore.New("a"))
 			err := locks.Once(ticks.WithStart(t.Context(), "job", c.first), "job", "27", func(context.Context, *quorum.Lease) error {
 				if c.firstFails {
 					return errors.New("failed")
