@@ -139,7 +139,7 @@ func readResource(source machinestores.Source, environ []string) (*Settings, err
 	if err != nil {
 		return nil, err
 	}
-	f.expand(&expander{environ: environ, path: source.Path})
+	f.expand(newExpander(source.Path, environ))
 	all, err := f.resources()
 	if err != nil {
 		return nil, err

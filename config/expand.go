@@ -3,59 +3,63 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
 	"path/filepath"
 	"regexp"
 	"strings"
-
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"sync"
 )
 
 // reference matches ${NAME} and ${NAME:-default}. A $ without a brace is literal, because it may
 // be part of a password.
 var reference = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
+// nestedReference matches the start of ${A:-${B}}, of which only the inner part would be expanded.
+var nestedReference = regexp.MustCompile(`\$\{\w+:-[^{}]*\$\{`)
+
 // expander substitutes variables in the strings of a configuration file. Variables missing from
 // the environment are looked up in a .env file in the same directory.
 type expander struct {
-	environ []string
-	path    string // the path of the configuration file
-	dotenv  []string
-	read    bool
+	environ    []string
+	dotenvPath string
+	dotenv     func() (dotenv, error)
+	written    int // the total size of the expanded strings
+}
+
+// newExpander returns an expander for the configuration file at path.
+func newExpander(path string, environ []string) *expander {
+	x := &expander{environ: environ, dotenvPath: filepath.Join(filepath.Dir(path), ".env")}
+	x.dotenv = sync.OnceValues(x.readDotenv)
+	return x
 }
 
 func (x *expander) lookup(name string) (string, bool, error) {
 	if value, set := variable(x.environ, name); set {
 		return value, true, nil
 	}
-	if !x.read {
-		content, err := machinestores.ReadFile(filepath.Join(filepath.Dir(x.path), ".env"))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", false, err
-		}
-		x.read, x.dotenv = true, parseEnv(machinestores.PlainText(content))
+	variables, err := x.dotenv()
+	if err != nil {
+		return "", false, err
 	}
-	value, set := variable(x.dotenv, name)
-	return value, set, nil
+	value, set := variables[name]
+	if value.err != nil {
+		return "", false, fmt.Errorf("%s, line %d: %w", x.dotenvPath, value.line, value.err)
+	}
+	return value.text, set, nil
 }
 
-// parseEnv parses NAME=value lines. It strips spaces and quotes around each value.
-func parseEnv(text string) (environ []string) {
-	for line := range strings.Lines(text) {
-		name, value, ok := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
-		if !ok || strings.HasPrefix(name, "#") {
-			continue
+// write appends to an expanded string, unless that would exceed a limit.
+func (x *expander) write(out *strings.Builder, parts ...string) error {
+	for _, part := range parts {
+		if out.Len()+len(part) > maxValueSize {
+			return errExpandedValue
 		}
-		value = strings.TrimSpace(value)
-		if quote := value[:min(1, len(value))]; quote == `"` || quote == `'` {
-			value, _, _ = strings.Cut(value[1:], quote)
-		} else if comment := strings.Index(value, " #"); comment >= 0 {
-			value = strings.TrimSpace(value[:comment])
+		if x.written += len(part); x.written > maxExpandedStrings {
+			return errExpandedStrings
 		}
-		environ = append(environ, strings.TrimSpace(name)+"="+value)
+		out.WriteString(part)
 	}
-	return environ
+	return nil
 }
 
 // value expands a string or the strings in a list. On failure it returns an error in place of the
@@ -83,12 +87,15 @@ func (x *expander) value(v any) any {
 
 // text expands a string. A value substituted inside a DSN, such as a password, is URL-escaped.
 func (x *expander) text(text string) (string, error) {
+	if nestedReference.MatchString(text) {
+		return "", errors.New("a default cannot contain a variable; define the outer variable in the .env file instead")
+	}
 	var out strings.Builder
 	end, scanned := 0, 0
 	lastAt := strings.LastIndex(text, "@")
 	inDSN, inQuery := false, false // describe the word that ends at scanned
 	for _, at := range reference.FindAllStringSubmatchIndex(text, -1) {
-		out.WriteString(text[end:at[0]])
+		literal := text[end:at[0]]
 		end = at[1]
 		name, alternative, optional := strings.Cut(text[at[2]:at[3]], ":-")
 		value, set, err := x.lookup(name)
@@ -116,7 +123,10 @@ func (x *expander) text(text string) (string, error) {
 		case lastAt >= end:
 			value = strings.TrimPrefix(url.UserPassword("", value).String(), ":")
 		}
-		out.WriteString(value)
+		if err := x.write(&out, literal, value); err != nil {
+			return "", err
+		}
 	}
-	return out.String() + text[end:], nil
+	err := x.write(&out, text[end:])
+	return out.String(), err
 }

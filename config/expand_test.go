@@ -1,8 +1,6 @@
 package config_test
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,11 +9,9 @@ import (
 )
 
 func TestVariablesAreExpandedInFile(t *testing.T) {
-	path := write(t, "locks.yaml", "stores:\n- redis://:${PASSWORD}@${HOST:-redis}:6379\n- ${OTHERS}\n- redis://d?password=${PASSWORD}\nlabel: costs $5 ${WHO}\n")
+	settings := "stores:\n- redis://:${PASSWORD}@${HOST:-redis}:6379\n- ${OTHERS}\n- redis://d?password=${PASSWORD}\nlabel: costs $5 ${WHO}\n"
 	env := "# for containers\nexport PASSWORD='a/b @c' # secret\r\nWHO = \"us\"\nOTHERS=no\nHOST=\n"
-	if err := os.WriteFile(filepath.Join(filepath.Dir(path), ".env"), []byte(env), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := withDotenv(t, settings, env)
 	s, _, err := config.Read(path, "default", []string{"OTHERS=redis://b redis://c"})
 	if err != nil {
 		t.Fatal(err)

@@ -69,31 +69,44 @@ type fileError string
 
 func (e fileError) Error() string { return string(e) }
 
+// versionDirective matches the directive of YAML 1.2. The library reads such documents, but accepts only
+// the directive of 1.1.
+var versionDirective = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?m)^%YAML[ \t]+1\.2\b`) })
+
 func (f *file) parseYAML(text []byte) error {
-	documents := yaml.NewDecoder(bytes.NewReader(text))
-	var document yaml.Node
-	if err := documents.Decode(&document); err != nil && !errors.Is(err, io.EOF) {
+	root, err := onlyDocument(versionDirective().ReplaceAll(text, []byte("%YAML 1.1")))
+	if root == nil {
 		return err
 	}
-	if err := documents.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		if err != nil {
-			return err
-		}
-		return fileError("multiple YAML documents are not supported; remove the --- separator")
-	}
-	if len(document.Content) == 0 || document.Content[0].Tag == "!!null" { // nothing but comments
-		return nil
-	}
-	if document.Content[0].Kind != yaml.MappingNode {
+	if root.Kind != yaml.MappingNode {
 		return fileError("expected a mapping of settings; put a list of stores under the key \"stores\"")
 	}
-	if err := f.findLines(document.Content[0], ""); err != nil {
+	if err := f.findLines(root, ""); err != nil {
 		return err
 	}
-	if err := new(yamlUsage).add(document.Content[0], 0); err != nil {
+	if err := new(yamlUsage).add(root, 0); err != nil {
 		return err
 	}
-	return document.Decode(&f.values)
+	return root.Decode(&f.values)
+}
+
+// onlyDocument returns the content of a YAML file, or nil if it has nothing but comments. It skips empty
+// documents, such as the one after a closing ---.
+func onlyDocument(text []byte) (root *yaml.Node, err error) {
+	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return nil, err
+		case len(document.Content) == 0 || document.Content[0].Tag == "!!null":
+		case root != nil:
+			return nil, fileError(fmt.Sprintf("multiple YAML documents are not supported; remove the --- separator before line %d", document.Content[0].Line))
+		default:
+			root = document.Content[0]
+		}
+	}
 }
 
 // findLines records the line numbers of the keys in a mapping and its child mappings.

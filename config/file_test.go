@@ -21,6 +21,11 @@ func TestErrorsIncludeLineNumbers(t *testing.T) {
 		{"a.yaml", "TTL: 5s\nttl: 7s\n", `line 2: resource "default": ttl is also set in`},
 		{"a.yaml", "ttl: 5s\nttl: 7s\n", `duplicate key ttl on lines 1 and 2`},
 		{"a.yaml", "stores: memory://a\n---\nttl: 7s\n", `multiple YAML documents`},
+		{"a.yaml", "stores: memory://a\n---\n---\nttl: 7s\n", `separator before line 4`},
+		{"a.yaml", "stores: memory://a\r# caf\xe9\r", `line 2: the text is not valid UTF-8`},
+		{"a.json", "{\n\"stores\": \"memory://z\xfcrich\"}", `line 2: the text is not valid UTF-8`},
+		{"a.toml", "\nstores = 'memory://z\xfcrich'", `line 2: the text is not valid UTF-8`},
+		{"a.yaml", "stores: memory://a\nlabel: ${A:-${B:-c}}\n", `line 2: resource "default": label: a default cannot contain a variable`},
 		{"a.yaml", "stores: memory://a\norder:\n", `line 2: resource "default": order: expected`},
 		{"a.yaml", "- memory://a\n", `under the key "stores"`},
 		{"a.json", "{\n\"stores\": \"memory://a\",\n\"tll\": \"3s\"\n}", `line 3: unknown setting "tll"`},
@@ -45,6 +50,7 @@ func TestAlternativeEncodingsAndSpellingsAreAccepted(t *testing.T) {
 	}
 	for name, text := range map[string]string{
 		"byte order mark": "\ufeff" + plain, "Windows": strings.ReplaceAll(plain, "\n", "\r\n"), "UTF-16": string(utf16Text),
+		"version directive": "# locks\n%YAML 1.2\n---\n" + plain + "...\n", "closing separator": "---\n" + plain + "---\n# end\n",
 		"other spelling":       "Stores:\n- 'memory://a '\n- \"memory://b\"\nmax-ttl: 2 min\nWAIT: 5 sec\norder: All-at-once\nfailOnOutage: yes\n",
 		"non-breaking spaces":  strings.ReplaceAll(plain, ": ", ":\u00a0"),
 		"stores as one string": "stores: memory://a, memory://b\nMax_TTL: 120S\nwait: 5000ms\norder: ALL_AT_ONCE\nfail on outage: on\n",

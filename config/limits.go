@@ -15,12 +15,17 @@ const (
 	maxKeySize   = 256
 	maxValueSize = 64 << 10
 	maxExpanded  = 2 << 20 // the size of a YAML document once its aliases are replaced
+
+	maxExpandedStrings = 16 << 20 // the size of all strings, including those of .env, once their variables are replaced
 )
 
 var (
 	errTooDeep      = fileError(fmt.Sprintf("nested more than %d levels deep; check that it is the right file", maxDepth))
 	errTooManyKeys  = fileError(fmt.Sprintf("more than %d keys; split the resources among several files", maxKeys))
 	errTooManyAlias = fileError("YAML aliases repeat too much of the file; use fewer aliases")
+
+	errExpandedValue   = fmt.Errorf("the value is longer than %d KiB once its variables are expanded; check the variables that it uses", maxValueSize>>10)
+	errExpandedStrings = fmt.Errorf("the values total more than %d MiB once their variables are expanded; use shorter variables", maxExpandedStrings>>20)
 )
 
 // checkText checks the nesting and the number of keys of JSON or TOML, in which separator follows each

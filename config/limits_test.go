@@ -81,3 +81,19 @@ func TestFilesWithinTheLimitsAreRead(t *testing.T) {
 		})
 	}
 }
+
+func TestLimitsApplyAfterExpansion(t *testing.T) {
+	const long, total = "longer than 64 KiB once its variables", "total more than 16 MiB"
+	large := "A=" + strings.Repeat("x", 60_000) + "\n"
+	for name, c := range map[string]struct{ settings, dotenv, want string }{
+		"many references": {"label: " + strings.Repeat("${A}", 16_000), large, long},
+		"escaping":        {"new_stores: redis://a?prefix=${A}", "A=" + strings.Repeat("/", 30_000), long},
+		"doubling":        {"label: ${A}", "A=x\n" + strings.Repeat("A=$A$A\n", 100), long},
+		"many strings":    {"new_stores:\n" + strings.Repeat("- ${A}\n", 1000), large, total},
+		"many variables":  {"label: ${A}", large + numbered("B%d=$A\n", 1000), total},
+	} {
+		if _, _, err := config.Read(withDotenv(t, c.settings, c.dotenv), "default", nil); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %.1000v, want %q", name, err, c.want)
+		}
+	}
+}

@@ -74,7 +74,7 @@ func read(path string, environ []string) (map[string]*Settings, []string, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	f.expand(&expander{environ: environ, path: path})
+	f.expand(newExpander(path, environ))
 	all, err := f.resources()
 	if err != nil {
 		return nil, nil, err

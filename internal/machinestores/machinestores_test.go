@@ -4,6 +4,7 @@ package machinestores
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -34,5 +35,15 @@ func TestOversizedFileIsRejectedImmediately(t *testing.T) {
 	}
 	if _, err := Read("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestStoresFileInLatin1IsRejected(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "stores")
+	if err := os.WriteFile(path, []byte("# zürich\r\nredis://a?prefix=z\xfcrich\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if dsns, err := Read(path); err == nil || !strings.Contains(err.Error(), "line 2: the text is not valid UTF-8") {
+		t.Errorf("got %q, %v", dsns, err)
 	}
 }

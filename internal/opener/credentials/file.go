@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxSecretSize leaves room for the access tokens that cloud providers use as passwords.
@@ -27,6 +28,9 @@ func ReadFile(path, what string) (string, error) {
 	secret := strings.TrimRight(strings.TrimPrefix(string(content), "\ufeff"), "\r\n")
 	if secret == "" || len(content) > maxSecretSize || strings.Contains(secret, "\n") {
 		return "", fmt.Errorf("%s must contain only the %s, on one line", path, what)
+	}
+	if !utf8.ValidString(secret) {
+		return "", fmt.Errorf("%s, line 1: the text is not valid UTF-8; save the file as UTF-8", path)
 	}
 	return secret, nil
 }

@@ -17,8 +17,8 @@ func TestEquivalentYAMLGivesTheSameScenario(t *testing.T) {
 		"title: on {user:1}": "title: 'on {user:1}'",
 		"ttl: &a.b 9s\nmax-ttl: &größe 20s\nduration: *a.b": "ttl: 9s\nmax-ttl: 20s\nduration: 9s",
 		"%YAML 1.2\n---\nstores: 3":                         "stores: 3",
-		"---\nstores: 3\n---\nstores: 4":                    "stores: 3",
-		"# caf\xe9 \x1b\nstores: 3":                         "stores: 3",
+		"---\nstores: 3\n---\n# end":                        "stores: 3",
+		"# café \x1b\nstores: 3":                            "stores: 3",
 		"stores: 3\nttl:\nworkload:\nseed:":                 "stores: 3",
 		"title: 2025\nclients: [1, true]":                   "title: '2025'\nclients: ['1', 'true']",
 		"ttl: &t 9s\nmax-ttl: *t":                           "ttl: 9s\nmax-ttl: 9s",
@@ -36,7 +36,8 @@ func TestEquivalentYAMLGivesTheSameScenario(t *testing.T) {
 
 func TestYAMLErrorsNameTheLineAndField(t *testing.T) {
 	for text, want := range map[string]string{
-		"title: a: b": "line 1: mapping values are not allowed",
+		"title: a\n---\nstores: 3": "line 3: multiple YAML documents",
+		"title: a: b":              "line 1: mapping values are not allowed",
 		"ttl: 3s\nstores: [a, b\nkeys: 2\nclients: 2":   "line 2: did not find expected ',' or ']'",
 		"ttl: 3s\ntitle: \"open\nkeys: 2\n":             "line 2: found unexpected end of stream",
 		"# a\nttl: 3s\nnetwork:\n  loss: 1%\n late: 1%": "line 5: did not find expected key",

@@ -11,14 +11,14 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// The YAML library rejects some text that scenario files may contain: a 1.2 directive, invalid UTF-8,
+// The YAML library rejects some text that scenario files may contain: a 1.2 directive,
 // control characters and JSON's surrogate pairs, such as \ud83d\ude00. A pair is replaced with a
 // private-use character while the file is parsed.
 
 const firstPlaceholder = 0xF0000
 
 var (
-	versionDirective = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?m)^%YAML +1\.2\b`) })
+	versionDirective = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?m)^%YAML[ \t]+1\.2\b`) })
 	keyInBraces      = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[{,]\s*[a-z-]+:`) })
 	unusualAnchor    = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[&*][\w-]*(?:[./]\w|[^[:ascii:]])[\pL\pN_./-]*`) })
 	unsupported      = sync.OnceValue(func() *regexp.Regexp {

@@ -9,31 +9,36 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// parseYAML returns the first document of text that is not empty.
+// parseYAML returns the only document of text that is not empty.
 func parseYAML(text string) (*yaml.Node, error) {
 	var hidden placeholders
 	text = hidden.hide(text)
-	root, err := firstDocument(text)
+	root, err := onlyDocument(text)
 	switch syntax, isSyntax := errors.AsType[*yaml.LoadError](err); {
-	case errors.Is(err, io.EOF):
-		return nil, errors.New("the file is empty")
 	case isSyntax:
 		return nil, fmt.Errorf("line %d: %s", errorLine(syntax), syntax.Message)
 	case err != nil:
 		return nil, err
+	case root == nil:
+		return nil, errors.New("the file is empty")
 	}
 	hidden.restore(root)
 	return root, new(complexity).add(root, nil)
 }
 
-func firstDocument(text string) (*yaml.Node, error) {
+func onlyDocument(text string) (root *yaml.Node, err error) {
 	for documents := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var document yaml.Node
-		if err := documents.Decode(&document); err != nil {
-			return nil, err
-		}
-		if root := document.Content[0]; !isNull(root) {
+		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF):
 			return root, nil
+		case err != nil:
+			return nil, err
+		case isNull(document.Content[0]):
+		case root != nil:
+			return nil, fmt.Errorf("line %d: multiple YAML documents are not supported; remove the --- separator", document.Content[0].Line)
+		default:
+			root = document.Content[0]
 		}
 	}
 }
