@@ -24,7 +24,7 @@ var rejections = []struct {
 	noEffect     bool  // the request certainly had no effect
 }{
 	{"Permission denied", "the ACL token lacks a permission; grant it policy write on key_prefix for the store's prefix, " +
-		`key "quorum-server", session_prefix "" and node "quorum-sessions"`, nil, true},
+		`key "quorum-server", session_prefix "" and node "quorum-sessions"; if the DSN has no token, add one, because CONSUL_HTTP_TOKEN is ignored`, nil, true},
 	{unknownToken, "the server does not recognize the ACL token; check the token, or retry if the server has just started", nil, true},
 	{missingNode, "the session's node is not in the catalog; retry if the agent has just started", nil, true},
 	{"Invalid Session TTL", "the servers' session_ttl_min exceeds the store's MinTTL; set both to the same value", quorum.ErrInvalidTTL, true},
