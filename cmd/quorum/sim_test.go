@@ -143,6 +143,7 @@ func TestSimSizeUsage(t *testing.T) {
 		{"--loss 101%", `"101%" is not a percentage from 0% to 100%`},
 		{"--outage often", `expected a duration with a unit, such as "30s"`},
 		{"--outage 5m/1m", "the duration must be shorter than the period"},
+		{"--pause 1ns/2ns", "the period must be at least 1s"},
 		{"--hold 0s", "--hold 0s: must be positive"},
 		{"--latency 2m", "--latency 2m0s and --jitter 5ms: must not be negative, and their sum must be at most 1m"},
 		{"--renew-every 10s --ttl 15s", "--renew-every 10s: must be between 1ms and half of the TTL, 15s"},

@@ -69,6 +69,9 @@ func (r *rate) Set(text string) error {
 		if out.every <= out.duration {
 			return errors.New("the duration must be shorter than the period")
 		}
+		if out.every < time.Second { // each occurrence takes memory
+			return errors.New("the period must be at least 1s")
+		}
 	}
 	*r = out
 	return nil
