@@ -110,7 +110,7 @@ func (c *setChange) printStages(report *quorum.ChangeReport, holders []lockHolde
 		} else if s.Err != nil {
 			stage = strings.Join(strings.Fields(view.RootCause(s.Name, s.Err)), " ")
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, setText(s), stage)
+		fmt.Fprintf(table, "%s\t%s\t%s\n", view.Printable(s.Name), setText(s), stage)
 	}
 	return table.Flush()
 }

@@ -328,7 +328,7 @@ func printDiagnosis(w io.Writer, findings []finding) error {
 		if f.store != "" {
 			where = "store " + f.store + ": "
 		}
-		if _, err := fmt.Fprintf(w, "%-7s  %s%s\n", f.severity, where, f.text); err != nil {
+		if _, err := fmt.Fprintf(w, "%-7s  %s%s\n", f.severity, view.Printable(where), view.Printable(f.text)); err != nil {
 			return err
 		}
 	}

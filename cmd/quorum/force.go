@@ -71,9 +71,9 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 	name, holders := view.Printable(key), heldBy(status)
 	if used, _ := s.slots(ctx, key); used.Held > 0 {
 		if status.Verdict == quorum.VerdictFree {
-			return exit.Usagef("nothing was released, because %s", slotAdvice(name, used))
+			return exit.Usagef("nothing was released, because %s", slotAdvice(key, used))
 		}
-		message(stderr, "%s", slotAdvice(name, used)) // the name is also in use as a lock
+		message(stderr, "%s", slotAdvice(key, used)) // the name is also in use as a lock
 	}
 	votes := holderVotes(status)
 	if !f.yes && status.Verdict == quorum.VerdictFree {
@@ -90,7 +90,7 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 			return s.explainUnknownHolder(ctx, key)
 		case !namesEveryOwner(f.tokens, votes):
 			return &exit.Error{Code: exit.Held, Err: fmt.Errorf("%s was not released, because it has a holder that --token does not name; "+
-				"it is now held by %s; run quorum force %s to see the tokens", name, holders, quote(name))}
+				"it is now held by %s; run quorum force %s to see the tokens", name, holders, quote(key))}
 		}
 	}
 	held, err := s.acquire(ctx, signals, func(ctx context.Context) (lock, error) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -84,15 +84,8 @@ func writeJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
-// shellSafeWord matches words that need no shell quoting.
-var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_@%+:,./-]+$`)
-
-func quote(word string) string {
-	if shellSafeWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
+// quote formats words for a command that the user may paste.
+func quote(words ...string) string { return shell.Quote(words...) }
 
 // backgroundWriter writes to a file from a dedicated goroutine, so that a full pipe or a terminal
 // suspended with Ctrl-S blocks neither the lock nor the child process.

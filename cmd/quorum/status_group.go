@@ -25,7 +25,7 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 	case len(group) == 0:
 		return nil
 	case !isMembersKey:
-		return printLines(w, "a partition group has this name: see quorum status "+quote(view.Printable(name+view.MembersSuffix)))
+		return printLines(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
 	}
 	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
 	list, err := s.listQuickly(ctx)

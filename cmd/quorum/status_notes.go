@@ -33,7 +33,7 @@ func stuckHolderNote(locks []*quorum.Status, minAge time.Duration) string {
 	if found == nil {
 		return ""
 	}
-	return fmt.Sprintf("%v; if the holder is stuck, stop it or run quorum force %s", found, quote(view.Printable(found.Key)))
+	return fmt.Sprintf("%v; if the holder is stuck, stop it or run quorum force %s", found, quote(found.Key))
 }
 
 // unfinishedChangeNote describes a membership change that has begun but is not done, or says that the

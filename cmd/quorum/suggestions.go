@@ -43,7 +43,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return unknownSubcommand(cmd, cmd.Flags().Arg(0))
 	}
 	if words := cmd.Flags().Args(); cmd.Name() == "run" && len(words) > 1 { // the flag follows the key and a command
-		return exit.Usagef("%v; put -- before the command: quorum run %s -- %s ...", err, quote(words[0]), strings.Join(words[1:], " "))
+		return exit.Usagef("%v; put -- before the command: quorum run %s -- %s ...", err, quote(words[0]), quote(words[1:]...))
 	}
 	found := unknownFlag().FindStringSubmatch(err.Error())
 	if found != nil && !cmd.HasParent() {

@@ -21,6 +21,8 @@ func TestCommonUsageErrorsSuggestCorrections(t *testing.T) {
 		code int
 		want string
 	}{
+		{[]string{"run", "deploy", "ssh", "web1", "stop; migrate"}, exit.Usage, "quorum run deploy -- ssh web1 'stop; migrate'"},
+		{[]string{"run", "deploy", "echo", "a\nb"}, exit.Usage, `quorum run deploy -- echo $'a\012b'`},
 		{[]string{"run", "backup", "tar", "c", "/etc"}, exit.Usage, "put -- before the command: quorum run backup -- tar c /etc"},
 		{[]string{"run", "", "--", "true"}, exit.Usage, "the key is empty"},
 		{[]string{"run", "--shard", "k", "--", "true"}, exit.Usage, "use --shared"},
@@ -80,6 +82,7 @@ func TestUsageErrorsNameTheCauseAndNothingUnrelated(t *testing.T) {
 		{[]string{"STAT"}, "use quorum status"},
 		{[]string{"acquire", "--min-hold", "1s", "k"}, "see quorum acquire --help"},
 		{[]string{"status", "--min-ttl", "1s"}, "see quorum status --help"},
+		{[]string{"run", "deploy", "ls", "a b", "-n"}, "quorum run deploy -- ls 'a b' ..."},
 		{[]string{"run", "deploy", "ls", "-n"}, "put -- before the command: quorum run deploy -- ls ..."},
 		{[]string{"run", "--label", "a\nb", "k", "--", "true"}, `"--label" flag: must not contain line breaks`},
 		{[]string{"force", "--label", strings.Repeat("x", 201), "k"}, `"--label" flag: must be at most 200 bytes`},

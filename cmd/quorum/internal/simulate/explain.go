@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
 	"github.com/quorumlock/quorum/internal/simpage"
@@ -86,7 +87,7 @@ func listModes(w io.Writer) error {
 
 func unknownScenario(name string) error {
 	if strings.ContainsAny(name, "./") { // no built-in scenario has such a name
-		return exit.Usagef("unknown scenario %q; to render a scenario file, use quorum sim explain --file %s", name, name)
+		return exit.Usagef("unknown scenario %q; to render a scenario file, use quorum sim explain --file %s", name, shell.Quote(name))
 	}
 	return exit.Usagef("unknown scenario %q; use one of %s, or --file for a scenario file", name, strings.Join(scenario.Modes(), ", "))
 }
@@ -139,7 +140,7 @@ func (x *explain) builtIn(name string) ([]byte, error) {
 
 // runScenario draws a built-in scenario or a file, or prints its source.
 func (x *explain) runScenario(args []string, stdout io.Writer) (err error) {
-	name, page, text := "--file "+x.file, "scenario.html", []byte(nil)
+	name, page, text := "--file "+shell.Quote(x.file), "scenario.html", []byte(nil)
 	if x.file != "" {
 		if text, err = machinestores.ReadFile(x.file); err != nil {
 			return exit.Usagef("%v", err)

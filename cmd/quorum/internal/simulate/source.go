@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
@@ -67,7 +68,7 @@ func (w *fileSource) replay(seed uint64) string {
 }
 
 func (w *fileSource) flags(seed uint64) string {
-	return fmt.Sprintf("--file %s --seed %d", w.path, seed)
+	return fmt.Sprintf("--file %s --seed %d", shell.Quote(w.path), seed)
 }
 
 // randomSource is a simulation whose parameters are chosen by the seed, except for the non-zero
@@ -155,7 +156,7 @@ func (w *randomSource) fixed() string {
 	b := strings.Builder{}
 	add := func(flag, value, defaultValue string) {
 		if value != defaultValue {
-			b.WriteString(" --" + flag + " " + value)
+			b.WriteString(" --" + flag + " " + shell.Quote(value))
 		}
 	}
 	add("stores", strconv.Itoa(w.stores), "0")

@@ -59,3 +59,11 @@ func TestSimReportsViolations(t *testing.T) {
 		t.Errorf("replay of seed %d reports %v, want %v", first.Seed, again.Violations[0], first.Violations[0])
 	}
 }
+
+func TestReplayCommandQuotesThePath(t *testing.T) {
+	t.Parallel()
+	w := fileSource{path: "my files/a.yaml"}
+	if got, want := w.replay(5), "quorum sim --file 'my files/a.yaml' --seed 5 --trace"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

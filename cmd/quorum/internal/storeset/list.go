@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
@@ -38,10 +39,10 @@ func readFile(source, path string) (*Set, error) {
 func (l *storeList) check(source string) (*Set, error) {
 	path, found, err := l.path, l.dsns, l.err
 	if extension := filepath.Ext(path); err != nil && slices.Contains([]string{".yaml", ".yml", ".json", ".toml"}, extension) {
-		return nil, exit.Usagef("%s: %w; for a configuration file, use --config %s", source, err, path)
+		return nil, exit.Usagef("%s: %w; for a configuration file, use --config %s", source, err, shell.Quote(path))
 	}
 	if err != nil && strings.Contains(path, "://") {
-		return nil, exit.Usagef("%s: expected a file path but got a DSN; use --store %s", source, quorum.MaskDSN(path))
+		return nil, exit.Usagef("%s: expected a file path but got a DSN; use --store %s", source, shell.Quote(quorum.MaskDSN(path)))
 	}
 	if err != nil {
 		return nil, exit.Usagef("%s: %w", source, err)
@@ -62,7 +63,7 @@ func passwordWarnings(path string, dsns []string) []string {
 	content, _ := os.ReadFile(path)
 	for _, dsn := range dsns {
 		if HasPassword(dsn) && strings.Contains(machinestores.PlainText(content), dsn) { // as opposed to substituted from a variable
-			return []string{fmt.Sprintf("warning: %s contains a password and is world-readable; run chmod 600 %s", path, path)}
+			return []string{fmt.Sprintf("warning: %s contains a password and is world-readable; run chmod 600 %s", path, shell.Quote(path))}
 		}
 	}
 	return nil

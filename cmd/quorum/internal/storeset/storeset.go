@@ -23,6 +23,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/config"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/machinestores"
@@ -164,7 +165,7 @@ func (f *Flags) Settings() (*config.Settings, error) {
 	if f.settings == nil {
 		settings, unread, err := config.Read(f.Config, cmp.Or(f.Resource, config.Default), os.Environ())
 		if err != nil && f.Config != "" && filepath.Ext(f.Config) == "" {
-			return nil, exit.Usagef("%w; for a list of stores, use --stores-file %s", err, f.Config)
+			return nil, exit.Usagef("%w; for a list of stores, use --stores-file %s", err, shell.Quote(f.Config))
 		}
 		if err != nil {
 			return nil, &exit.Error{Code: exit.Usage, Err: err}
