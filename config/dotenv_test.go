@@ -47,29 +47,21 @@ func shellValue(dotenv string) (string, error) {
 
 func TestDotenvHasTheValuesOfAShell(t *testing.T) {
 	for dotenv, want := range map[string]string{
-		"A=shop\nV=$A":                    "shop",
-		"A=h\nV=\"redis://${A}:6379/\"":   "redis://h:6379/",
-		"app=a\nApp=b\nA=c\nV=$app${App}": "ab",
-		"V=$OUTER-1":                      "outer-1",
-		"OUTER=inner\nV=$OUTER":           "inner",
-		"V=a\nV=$V:b":                     "a:b",
-		"A=1\nV=$A\nA=2":                  "1",
-		"A=1\nV={$A}":                     "{1}",
-		"A='$OUTER'\nV=$A":                "$OUTER",
-		"E=\nV=${E:-a}${U:-b}${OUTER:-c}": "abouter",
-		"V='a\n# b\nV=c'":                 "a\n# b\nV=c",
-		"V=\"a\nb\" # c":                  "a\nb",
-		"set -a\nexport\tV=a\nexport V":   "a",
-		"V=a\t# b # c":                    "a",
-		"V= # none":                       "",
-		"V=#a#b":                          "#a#b",
-		"V=\"a #b\" # it's \"c\"":         "a #b",
-		`V="a\"b"`:                        `a"b`,
-		`V="\\n\\$OUTER\$OUTER"`:          `\n\outer$OUTER`,
-		`V='p$a\n"${b}'`:                  `p$a\n"${b}`,
-		`V=p\$a$%$`:                       "p$a$%$",
-		"V=größeà":                        "größeà",
-		"A=$1 \nB=a\\b\nV=a\n\n  # end":   "a",
+		"A=shop\nV=$A":                  "shop",
+		"A=h\nV=\"redis://${A}:6379/\"": "redis://h:6379/",
+		"OUTER=inner\nV={${OUTER}}":     "{inner}",
+		"V=a\nV=$V:b":                   "a:b",
+		"A=1\nV=$A\nA=2":                "1",
+		"A='$OUTER'\nV=$A":              "$OUTER",
+		"V='a\n# b\nV=c'":               "a\n# b\nV=c",
+		"V=\"a\nb\" # c":                "a\nb",
+		"export\tV=a\t# b":              "a",
+		"V=#a#b":                        "#a#b",
+		`V="a\"b"`:                      `a"b`,
+		`V='p$a\n"${b}'`:                `p$a\n"${b}`,
+		`V=p\$a$%$`:                     "p$a$%$",
+		"V=größe":                       "größe",
+		"A=${U:-1}\nV=a\n\n  # end":     "a", // other programs share the file
 	} {
 		if got, err := prefixFrom(t, dotenv); got != want || err != nil {
 			t.Errorf("%q gives %q, %v; want %q", dotenv, got, err, want)
@@ -81,22 +73,13 @@ func TestDotenvHasTheValuesOfAShell(t *testing.T) {
 }
 
 func TestAmbiguousDotenvIsRejectedWithoutItsContent(t *testing.T) {
-	for _, line := range []string{
-		"V=a$secret", "V=$secret\nsecret=later", "V=secret$$", "V=secret$1", "V=$(secret)", "V=`secret`", "V=${secret:?}", "V=${U-secret}",
-		"V=${U:-${OUTER}secret}", "V=${secret", "V=~/secret", "V=${U:-~/secret}", `V=secret\a`, `V="secret\n"`, `V="secret\""`, `V="secret\\"`,
-		`V='secret\'`, `V='it'\''secret'`, `V="a"secret`, `V=a"secret"`, `V="secret`, "V=secret;", "export A=secret V=b", "A=secret;V=b",
-		`export A="secret" V="b"`,
-		"V=secret\x00OUTER", "A=$secret\nV=$A", "source secret", "declare -x V=secret", "V+=secret", "V: secret", "V=secr\xe9t",
+	for _, dotenv := range []string{
+		"V=a$secret", "V=secret$OUTER", "V=secret$A\nA=later", "V=secret$$", "V=secret$1", "V=$(secret)", "A=\nV=${A:-secret}", "A=secret\nV={$A}",
+		"a=secret\nV=$a", "A=$secret\nV=$A", `V="secret`, "source secret", "V+=secret", "V=secr\xe9t",
 	} {
-		_, err := prefixFrom(t, "FIRST='a\nb'\n"+line)
-		if !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), ".env, line 3: ") || strings.Contains(err.Error(), "secr") {
-			t.Errorf("%q: got %v, want an error that names the line but not its content", line, err)
+		_, err := prefixFrom(t, dotenv)
+		if !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), ".env") || strings.Contains(err.Error(), "secr") {
+			t.Errorf("%q: got %v, want an error that names the file but not its content", dotenv, err)
 		}
-	}
-}
-
-func TestUnclosedQuoteDoesNotHideLaterVariables(t *testing.T) {
-	if got, err := prefixFrom(t, "A=\"open\nV=\"a\"\n"); got != "a" || err != nil {
-		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -22,14 +22,14 @@ var nestedReference = regexp.MustCompile(`\$\{\w+:-[^{}]*\$\{`)
 type expander struct {
 	environ    []string
 	dotenvPath string
-	dotenv     func() (dotenv, error)
+	dotenv     func() (map[string]string, error)
 	written    int // the total size of the expanded strings
 }
 
 // newExpander returns an expander for the configuration file at path.
 func newExpander(path string, environ []string) *expander {
 	x := &expander{environ: environ, dotenvPath: filepath.Join(filepath.Dir(path), ".env")}
-	x.dotenv = sync.OnceValues(x.readDotenv)
+	x.dotenv = sync.OnceValues(func() (map[string]string, error) { return readDotenv(x.dotenvPath) })
 	return x
 }
 
@@ -42,10 +42,11 @@ func (x *expander) lookup(name string) (string, bool, error) {
 		return "", false, err
 	}
 	value, set := variables[name]
-	if value.err != nil {
-		return "", false, fmt.Errorf("%s, line %d: %w", x.dotenvPath, value.line, value.err)
+	if strings.Contains(value, unresolved) {
+		return "", false, fmt.Errorf("%s: a $ in the value of %s does not refer to an uppercase variable of an earlier line; "+
+			"use $NAME or ${NAME}, or put a literal value in single quotes", x.dotenvPath, name)
 	}
-	return value.text, set, nil
+	return value, set, nil
 }
 
 // write appends to an expanded string, unless that would exceed a limit.

@@ -16,7 +16,7 @@ const (
 	maxValueSize = 64 << 10
 	maxExpanded  = 2 << 20 // the size of a YAML document once its aliases are replaced
 
-	maxExpandedStrings = 16 << 20 // the size of all strings, including those of .env, once their variables are replaced
+	maxExpandedStrings = 16 << 20 // the size of all strings of a configuration or .env file once their variables are replaced
 )
 
 var (

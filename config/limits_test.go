@@ -88,7 +88,7 @@ func TestLimitsApplyAfterExpansion(t *testing.T) {
 	for name, c := range map[string]struct{ settings, dotenv, want string }{
 		"many references": {"label: " + strings.Repeat("${A}", 16_000), large, long},
 		"escaping":        {"new_stores: redis://a?prefix=${A}", "A=" + strings.Repeat("/", 30_000), long},
-		"doubling":        {"label: ${A}", "A=x\n" + strings.Repeat("A=$A$A\n", 100), long},
+		"doubling":        {"label: ${A}", "A=x\n" + strings.Repeat("A=$A$A\n", 100), total},
 		"many strings":    {"new_stores:\n" + strings.Repeat("- ${A}\n", 1000), large, total},
 		"many variables":  {"label: ${A}", large + numbered("B%d=$A\n", 1000), total},
 	} {
