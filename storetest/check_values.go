@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,7 +23,7 @@ func (c *checker) swap(v quorum.ValueStore, old, put string, mods ...mod) (now s
 	ctx, cancel := c.context()
 	defer cancel()
 	r := c.request(quorum.Owner{}, mods...)
-	r.Keep = time.Hour
+	r.Keep = cmp.Or(r.Keep, time.Hour)
 	now, complete, err := v.SwapValue(ctx, r, old, put)
 	if err != nil {
 		c.fatalf("SwapValue(%q, %q) = %v", old, put, err)
@@ -99,6 +100,12 @@ var valueChecks = []check{
 		c.acquire(owner())
 		c.wantSwap(v, "", "", "done")
 		c.wantSwap(v, "", "", "", key(c.key+" other"))
+	}},
+	{"values/can be kept for a century", "values and completed jobs would be rejected or lost", func(c *checker) {
+		v := c.needValues()
+		c.wantSwap(v, "", "done", "done", func(r *quorum.Request) { r.Keep = 100 * 365 * 24 * time.Hour })
+		c.wantSwap(v, "", "x", "x", key(c.key+" other")) // a write may remove expired values
+		c.wantSwap(v, "", "", "done")
 	}},
 	{"values/list includes all keys", "a store that lost its data would not recover all values", func(c *checker) {
 		v := c.needValues()

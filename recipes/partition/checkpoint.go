@@ -8,40 +8,16 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-const (
-	refreshEvery = 10 * time.Minute // far below a value's retention
-	refreshRetry = time.Second      // doubles until a term's first success, before which the checkpoint may be about to expire
-	refreshLimit = 5 * time.Second
-)
+const readLimit = 5 * time.Second
 
-// keepCheckpoint restarts the retention of the lease's value, now and periodically, until stop is called.
-// stop waits for a refresh in progress unless ctx is done, so that even the shortest term completes one.
-func (m *member) keepCheckpoint(ctx context.Context, lease *quorum.Lease) (stop func()) {
-	repeating, cancel := context.WithCancel(ctx)
-	var keeper sync.WaitGroup
-	keeper.Go(func() { // exits after stop, which waits for it
-		for pause := refreshRetry; ; pause = min(2*pause, refreshEvery) {
-			if err := m.refreshCheckpoint(ctx, lease); err == nil {
-				pause = refreshEvery
-			}
-			if !sleep(repeating, pause) {
-				return
-			}
-		}
+// readCheckpoint reads the lease's value in the background. That removes the expiry of a checkpoint that an
+// earlier release has stored, even if the partition is so quiet that its function never reads it.
+func (m *member) readCheckpoint(ctx context.Context, lease *quorum.Lease) (wait func()) {
+	var reader sync.WaitGroup
+	reader.Go(func() { // exits within readLimit
+		ctx, cancel := context.WithTimeout(ctx, readLimit)
+		defer cancel()
+		_, _ = m.locks.Value(ctx, lease.Key())
 	})
-	return func() {
-		cancel()
-		keeper.Wait()
-	}
-}
-
-// refreshCheckpoint writes nothing for a partition without a checkpoint.
-func (m *member) refreshCheckpoint(ctx context.Context, lease *quorum.Lease) error {
-	ctx, cancel := context.WithTimeout(ctx, refreshLimit)
-	defer cancel()
-	saved, err := m.locks.Value(ctx, lease.Key())
-	if err == nil && saved != "" {
-		_, err = lease.Value(ctx) // writes the value back, and cannot undo a concurrent SetValue
-	}
-	return err
+	return reader.Wait
 }

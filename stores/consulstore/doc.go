@@ -25,8 +25,8 @@
 //
 // The top-level key quorum-server holds a random ID, which detects two members that
 // are the same cluster. NAME is the lock's key, escaped as in a URL query, with dots
-// escaped too. Keys that name a session expire with it. The store deletes values after
-// 30 days, as well as idle counters and abandoned queues; see [Store.Clean].
+// escaped too. Keys that name a session expire with it. The store deletes expired
+// values, as well as idle counters and abandoned queues; see [Store.Clean].
 //
 // A vote is a key that is held by a session. The TTL of a session exceeds that of its
 // vote by up to 1%, and by no more than half a second, so that consecutive short locks

@@ -40,7 +40,7 @@
 //
 //	PREFIX.set           the configuration and high-water mark of the store
 //	PREFIX.DIGEST        a lock; its name is in the annotation quorumlock.github.io/name
-//	PREFIX.value.DIGEST  a lock's value, which is kept for 30 days
+//	PREFIX.value.DIGEST  a lock's value
 //	quorum-server        detects two members that are the same namespace
 //
 // The data is stored as JSON in annotations: quorumlock.github.io/count holds the last fencing

@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"encoding/json"
-	"time"
 
 	"github.com/quorumlock/quorum/internal/core/register"
 )
@@ -12,8 +11,6 @@ import (
 // and is never copied. It is not part of the record, because clients of format 1 drop unknown fields from there,
 // and it has this prefix because they take other keys for lock values.
 const RosterKey = retiredPrefix + "servers"
-
-const rosterRetention = 100 * 365 * 24 * time.Hour
 
 // UpdateRoster reads a store's page of the roster. If edit is not nil and changes the page, it is written
 // by compare-and-swap. An unreadable page counts as missing.
@@ -31,7 +28,7 @@ func UpdateRoster[Page any](ctx context.Context, s Store, edit func(*Page)) (pag
 		if string(text) == string(before) {
 			break
 		}
-		put := register.Value{Text: string(text), Until: time.Now().Add(rosterRetention).Unix()}
+		put := Keep(register.Value{Text: string(text)})
 		if a, err = s.Swap(ctx, RosterKey, a.Value, put); a.Value == put {
 			break
 		}

@@ -7,68 +7,91 @@ import (
 )
 
 // Evicted summarizes the ticks that were evicted from a [History] as ranges of names. The ranges
-// may also cover ticks that never ran.
+// may also cover ticks that never ran. It omits the ticks that have a receipt.
 //
 // The first line is the oldest tick that the history retained at the last update. Each following
-// pair of lines is the first and last name of a range.
+// pair of lines is the first and last name of a range. An optional last line has one byte for each range,
+// which is orderedMark if the range is ordered. A client that does not know this line ignores and drops it.
 type Evicted string
 
-// maxRanges is how many ranges of the longest names fit into a value.
-const maxRanges = 15
+const (
+	// maxRanges is how many ranges of the longest names fit into a value.
+	maxRanges = 15
 
-type nameRange struct{ first, last name }
+	orderedMark, unknownMark = 'o', '?'
+)
+
+type nameRange struct {
+	first, last name
+	ordered     bool // it has only ticks of one series, which is known to be ordered
+}
 
 func (e Evicted) parse() (oldest string, ranges []nameRange) {
 	lines := strings.Split(string(e), "\n")
+	marks := ""
+	if len(lines)%2 == 0 {
+		marks = lines[len(lines)-1]
+	}
 	for i := 1; i+1 < len(lines); i += 2 {
-		ranges = append(ranges, nameRange{parseName(lines[i]), parseName(lines[i+1])})
+		ordered := len(ranges) < len(marks) && marks[len(ranges)] == orderedMark
+		ranges = append(ranges, nameRange{parseName(lines[i]), parseName(lines[i+1]), ordered})
 	}
 	return lines[0], ranges
 }
 
-// BeforeAdd returns e extended by the ticks that h.Add(tick) evicts. h must not contain tick.
+// BeforeAdd returns e extended by the ordered ticks that h.Add(tick) evicts. h must not contain tick.
 //
 // If h is full and lacks the oldest tick that e knows of, ticks were evicted without a summary.
 // Their names are lost, so they are assumed to precede the oldest tick of h in its series.
 func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 	oldest, ranges := e.parse()
-	names := append([]name{parseName(tick)}, h.names()...)
 	if h.Full() && !h.Has(oldest) {
-		ranges = append(ranges, unrecorded(names[1:], parseName(oldest)))
+		ranges = append(ranges, unrecorded(h.List(), parseName(oldest)))
 	}
-	retained := names[:len(h.Add(tick).List())]
-	for _, n := range names[len(retained):] {
-		ranges = append(ranges, nameRange{n, n})
+	ordered, _ := h.Evicts(tick)
+	for _, text := range ordered {
+		ranges = append(ranges, nameRange{parseName(text), parseName(text), true})
 	}
-	lines := []string{retained[len(retained)-1].text}
-	for _, r := range compact(ranges, retained) {
-		lines = append(lines, r.first.text, r.last.text)
+	retained := h.Add(tick).List()
+	lines := []string{retained[len(retained)-1]}
+	var marks []byte
+	for i, r := range compact(ranges, retained) {
+		lines, marks = append(lines, r.first.text, r.last.text), append(marks, unknownMark)
+		if r.ordered {
+			marks[i] = orderedMark
+		}
+	}
+	if len(marks) > 0 {
+		lines = append(lines, string(marks))
 	}
 	return Evicted(strings.Join(lines, "\n"))
 }
 
 // unrecorded returns the range from since to the oldest tick of a history. If since is empty or
 // belongs to another series, the range starts at the beginning of the series.
-func unrecorded(recentFirst []name, since name) nameRange {
-	oldest := recentFirst[len(recentFirst)-1]
+func unrecorded(recentFirst []string, since name) nameRange {
+	oldest := parseName(recentFirst[len(recentFirst)-1])
 	if since.pattern != oldest.pattern {
 		since = oldest.withDigits('0')
-		if direction(recentFirst, oldest.pattern) < 0 {
+		if direction(recentFirst, oldest.text) < 0 {
 			since = oldest.withDigits('9')
 		}
 	}
 	if since.compare(oldest) > 0 {
-		return nameRange{oldest, since}
+		return nameRange{first: oldest, last: since}
 	}
-	return nameRange{since, oldest}
+	return nameRange{first: since, last: oldest}
 }
 
 // compact sorts ranges and merges them until at most maxRanges remain. It closes the gaps with
 // the fewest retained ticks, preferably within a series. New ticks appear next to recent ones, so
 // they stay outside the ranges even if the job once ran for a date far in the future.
-func compact(ranges []nameRange, retained []name) []nameRange {
+func compact(ranges []nameRange, retained []string) []nameRange {
 	slices.SortFunc(ranges, func(a, b nameRange) int { return a.first.compare(b.first) })
-	sorted := slices.Clone(retained)
+	sorted := make([]name, len(retained))
+	for i, tick := range retained {
+		sorted[i] = parseName(tick)
+	}
 	slices.SortFunc(sorted, name.compare)
 	rank := func(n name) int {
 		i, _ := slices.BinarySearchFunc(sorted, n, name.compare)
@@ -79,22 +102,30 @@ func compact(ranges []nameRange, retained []name) []nameRange {
 		for i := range len(ranges) - 1 {
 			from, to := ranges[i].last, ranges[i+1].first
 			cost := 2 * (rank(to) - rank(from))
-			if from.pattern != to.pattern {
+			if !sameSeries(from, to) {
 				cost++
 			}
 			if cost < lowest {
 				best, lowest = i, cost
 			}
 		}
-		if last := ranges[best+1].last; last.compare(ranges[best].last) > 0 {
-			ranges[best].last = last
-		}
+		ranges[best] = ranges[best].merge(ranges[best+1])
 		ranges = slices.Delete(ranges, best+1, best+2)
 	}
 	return ranges
 }
 
-// Class says what is known about a tick that is not in the history.
+// merge returns the range that covers r and next, which must not start before r.
+func (r nameRange) merge(next nameRange) nameRange {
+	oneSeries := r.within(r.first) && next.within(r.first)
+	r.ordered = oneSeries && (r.ordered || next.ordered)
+	if next.last.compare(r.last) > 0 {
+		r.last = next.last
+	}
+	return r
+}
+
+// Class says what is known about a tick that is not in the history and has no receipt.
 type Class uint8
 
 // The classes of ticks.
@@ -109,15 +140,18 @@ func (e Evicted) Classify(h History, tick string) Class {
 	_, ranges := e.parse()
 	n, class := parseName(tick), New
 	for _, r := range ranges {
-		if !r.contains(n) {
+		if !r.contains(n) || (r.ordered && !r.within(n)) {
 			continue
 		}
-		if r.first.pattern == r.last.pattern && sequential().MatchString(tick) && direction(h.names(), n.pattern) != 0 {
+		if r.ordered || (r.within(n) && direction(h.List(), tick) != 0) {
 			return TooOld
 		}
 		class = Uncertain
 	}
 	return class
 }
+
+// within reports whether both ends of r belong to the series of n.
+func (r nameRange) within(n name) bool { return sameSeries(r.first, n) && sameSeries(r.last, n) }
 
 func (r nameRange) contains(n name) bool { return r.first.compare(n) <= 0 && n.compare(r.last) <= 0 }

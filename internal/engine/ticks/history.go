@@ -1,5 +1,6 @@
-// Package ticks defines the two values in which Once records the completed ticks of a job: the
-// exact [History] of recent ticks, and a summary of the ticks [Evicted] from it.
+// Package ticks defines the values in which Once records the completed ticks of a job. The [History] lists the
+// recent ticks. A tick that is evicted from it enters the summary [Evicted] if it belongs to an ordered series, and
+// otherwise gets a value of its own; see [ReceiptName].
 //
 // The summary is a separate value because each line of the history is a tick. A stored history may
 // have lost ticks that the summary does not cover; see [Evicted.BeforeAdd].
@@ -41,6 +42,19 @@ func (h History) Add(tick string) History {
 		text = text[:strings.LastIndexByte(text, '\n')]
 	}
 	return History(text)
+}
+
+// Evicts returns the ticks that h.Add(tick) evicts, divided by whether their series is ordered. h must not contain tick.
+func (h History) Evicts(tick string) (ordered, unordered []string) {
+	all := append([]string{tick}, h.List()...)
+	for _, evicted := range all[len(h.Add(tick).List()):] {
+		if direction(all, evicted) != 0 {
+			ordered = append(ordered, evicted)
+		} else {
+			unordered = append(unordered, evicted)
+		}
+	}
+	return ordered, unordered
 }
 
 // Without returns h without tick.

@@ -2,9 +2,7 @@ package ticks
 
 import (
 	"cmp"
-	"regexp"
 	"strings"
-	"sync"
 )
 
 // name is a tick prepared for sorting. Ticks sort by pattern and then by their numbers, so each
@@ -49,42 +47,4 @@ func (n name) withDigits(digit byte) name {
 		}
 	}
 	return parseName(string(text))
-}
-
-// sequential matches ticks that contain one number or one ISO 8601 time, and no other digits.
-// Other series, such as day-first dates, return to earlier parts of the sort order.
-var sequential = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\D*(\d+|\d{4}-W?\d\d(-\d\d([T ]\d\d(:\d\d){0,2}([+-]\d\d:?\d\d)?)?)?)\D*$`)
-})
-
-func (h History) names() []name {
-	list := h.List()
-	names := make([]name, len(list))
-	for i, tick := range list {
-		names[i] = parseName(tick)
-	}
-	return names
-}
-
-// direction returns 1 or -1 if the ticks with a pattern completed in ascending or descending
-// order, and otherwise 0. It tolerates one step in five against the order, as caused by retries,
-// and requires enough steps that random names do not qualify by chance.
-func direction(recentFirst []name, pattern string) int {
-	const minSteps = 30
-	var later name
-	steps, balance := 0, 0
-	for _, n := range recentFirst {
-		if n.pattern != pattern {
-			continue
-		}
-		if later.text != "" {
-			steps++
-			balance += later.compare(n)
-		}
-		later = n
-	}
-	if steps < minSteps || 5*max(balance, -balance) < 3*steps {
-		return 0
-	}
-	return cmp.Compare(balance, 0)
 }

@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -221,25 +220,6 @@ func TestOnceReportsLossIfStalledJobCompletedElsewhere(t *testing.T) {
 	})
 }
 
-// A month may have 31 days, and a job may run once a year.
-func TestOnceIsRememberedForLongerThanAYear(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, locker := valueSet(t)
-		locks, runs := locker(), 0
-		defer locks.Close(t.Context())
-		for range 370 {
-			err := locks.Once(t.Context(), "invoices", "2026", func(context.Context, *quorum.Lease) error { runs++; return nil })
-			if err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(24 * time.Hour)
-		}
-		if runs != 1 {
-			t.Errorf("%d runs in a year", runs)
-		}
-	})
-}
-
 func TestOnceWaitsWhileTheHistoryIsUnavailable(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
@@ -330,25 +310,6 @@ func TestOnceDoesNotRepeatABackfillLongerThanItsHistory(t *testing.T) {
 			if _, invalid := time.Parse(time.DateOnly, line); err != nil || invalid != nil {
 				t.Fatalf("the history has the line %q (%v)", line, err)
 			}
-		}
-	})
-}
-
-func TestOnceWarnsAboutEvictedTicksWithoutAnOrder(t *testing.T) {
-	inBubble(t, 1, func(t *testing.T, b *bed) {
-		locks := b.locker()
-		once := func(i int) {
-			tick := fmt.Sprintf("%x", sha256.Sum256([]byte{byte(i)}))
-			if err := locks.Once(t.Context(), "job", tick, func(context.Context, *quorum.Lease) error { return nil }); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for i := range 70 {
-			once(i)
-		}
-		once(0)
-		if warnings := b.eventsOf(quorum.EventAdvice); len(warnings) != 1 || warnings[0].Key != "job" {
-			t.Errorf("warnings = %v, want one for the repeated tick", warnings)
 		}
 	})
 }

@@ -1,7 +1,7 @@
 // This program reads and writes a lock value and Once ticks. It is compiled against both the
 // latest release and the current source.
 //
-// Usage: values DSN init | get | swap VALUE | once TICK | ticks
+// Usage: values DSN init | get | swap VALUE | once TICK... | ticks
 package main
 
 import (
@@ -64,10 +64,18 @@ func run(ctx context.Context, locks *quorum.Locker, operation string, args []str
 			return errors.Join(err, lease.SetValue(ctx, args[0]))
 		})
 	case "once":
-		return locks.Once(ctx, key, args[0], func(context.Context, *quorum.Lease) error {
-			fmt.Print("ran")
-			return nil
-		})
+		for _, tick := range args {
+			err := locks.Once(ctx, key, tick, func(context.Context, *quorum.Lease) error {
+				fmt.Print("ran")
+				return nil
+			})
+			if errors.Is(err, quorum.ErrTickTooOld) {
+				fmt.Print("too old")
+			} else if err != nil {
+				return err
+			}
+		}
+		return nil
 	case "ticks":
 		ticks, err := locks.Ticks(ctx, key)
 		slices.Sort(ticks)

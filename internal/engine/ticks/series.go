@@ -1,0 +1,82 @@
+package ticks
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"sync"
+)
+
+// series is what the ticks of a schedule have in common: everything but their counter. It is zero for a
+// name without digits.
+type series struct {
+	prefix, suffix string
+	pattern        string // of the counter
+}
+
+// counters lists what counts as the counter of a name, most preferred first: a time that starts with the
+// year, a long number, and the last number. The rest of the name must be constant, because names such as
+// day-first dates return to earlier parts of the sort order.
+var counters = sync.OnceValue(func() []*regexp.Regexp {
+	return []*regexp.Regexp{
+		regexp.MustCompile(`(?:^|\D)((?:\d{4}-W?\d\d\b|(?:19|20)\d\d[-/_.]?W?\d\d)(?:[-+/_.:T ]?\d+)*)`),
+		regexp.MustCompile(`(\d{6,})`),
+		regexp.MustCompile(`(\d+)\D*$`),
+	}
+})
+
+var seconds = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\d\d:\d\d:\d\d(\.\d{1,9})?`) })
+
+// locate returns the series of a tick, and a string that sorts like its counter.
+func locate(tick string) (_ series, position string) {
+	for _, pattern := range counters() {
+		if at := pattern.FindStringSubmatchIndex(tick); at != nil {
+			counter := parseName(seconds().ReplaceAllStringFunc(tick[at[2]:at[3]], withNanoseconds))
+			return series{tick[:at[2]], tick[at[3]:], counter.pattern}, counter.numbers
+		}
+	}
+	return series{}, ""
+}
+
+// withNanoseconds restores the trailing zeros that [time.RFC3339Nano] omits.
+func withNanoseconds(clock string) string {
+	whole, fraction, _ := strings.Cut(clock, ".")
+	return whole + "." + fraction + strings.Repeat("0", 9-len(fraction))
+}
+
+// sameSeries reports whether a and b belong to one series, and sort next to each other in a summary.
+func sameSeries(a, b name) bool {
+	if a.pattern != b.pattern {
+		return false
+	}
+	first, _ := locate(a.text)
+	second, _ := locate(b.text)
+	return first == second
+}
+
+// direction returns 1 or -1 if the series of tick completed in ascending or descending order, and
+// otherwise 0. It tolerates one step in five against the order, as caused by retries, and requires
+// enough steps that random names do not qualify by chance.
+func direction(recentFirst []string, tick string) int {
+	const minSteps = 30
+	want, _ := locate(tick)
+	later, steps, balance := "", 0, 0
+	for _, other := range recentFirst {
+		if !strings.HasPrefix(other, want.prefix) || !strings.HasSuffix(other, want.suffix) {
+			continue // much cheaper than locate
+		}
+		got, position := locate(other)
+		if got != want {
+			continue
+		}
+		if later != "" {
+			steps++
+			balance += strings.Compare(later, position)
+		}
+		later = position
+	}
+	if steps < minSteps || 5*max(balance, -balance) < 3*steps {
+		return 0
+	}
+	return cmp.Compare(balance, 0)
+}

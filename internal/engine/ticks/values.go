@@ -1,0 +1,23 @@
+package ticks
+
+import (
+	"crypto/sha256"
+	"fmt"
+)
+
+// The names of a job's other values are digests, because its key may leave no room for a longer suffix.
+
+// SummaryName returns the name of a job's [Evicted].
+func SummaryName(job string) string { return "evicted-" + digest(job) }
+
+// ReceiptName returns the name of a tick's receipt: a value that is [Completed] if the tick has completed. It is
+// written when a tick that belongs to no ordered series is evicted from the history.
+func ReceiptName(job, tick string) string { return "tick-" + digest(job+"\n"+tick) }
+
+// Completed is the text of a receipt.
+const Completed = "done"
+
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return fmt.Sprintf("%x", sum[:12])
+}
