@@ -392,3 +392,32 @@ func TestChangeWaitsForTheLastCopyOfATick(t *testing.T) {
 		})
 	}
 }
+
+// The restart keeps the data, but clients cannot know that, so the dead store may have the last copy of a value.
+func TestReplacementOfADeadServerFinishesOnceAnEmptyOneIsInItsPlace(t *testing.T) {
+	inLossyBubble(t, 4, func(t *testing.T, b *bed) {
+		r := rollout{b, threeStores, layout{stores: []int{0, 1, 3}}}
+		first := b.lockerFor(r.old)
+		b.disconnect(1)
+		saveValue(t, first, "import", "row 100")
+		_ = first.Close(t.Context())
+		b.heal(1)
+		b.disconnect(2)
+		b.memory[0].Restart(true)
+		var err error
+		for range 3 {
+			_, err = r.attempt(quorum.ChangeDone, 5*time.Minute)
+			time.Sleep(2 * time.Minute)
+		}
+		if err == nil || !strings.Contains(err.Error(), "empty server") {
+			t.Errorf("Change = %v, want an error with the remedy", err)
+		}
+
+		b.memory[2].Restart(false)
+		b.heal(2)
+		r.change(quorum.ChangeDone)
+		if got, err := b.lockerFor(r.new).Value(t.Context(), "import"); got != "row 100" || err != nil {
+			t.Errorf("Value = %q, %v", got, err)
+		}
+	})
+}
