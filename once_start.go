@@ -2,9 +2,6 @@ package quorum
 
 import (
 	"context"
-	"crypto/sha256"
-	"errors"
-	"fmt"
 
 	"github.com/quorumlock/quorum/internal/engine/ticks"
 )
@@ -17,17 +14,13 @@ func (c *onceCall) repeatsLatestRun(ctx context.Context, lease *Lease, history t
 		return false, nil
 	}
 	start.Tick = c.tick
-	digest := sha256.Sum256([]byte(c.key))
-	latest, _, err := c.locker.useValue(ctx, "once", fmt.Sprintf("latest-%x%s", digest[:12], onceSuffix), lease, func(latest string) string {
+	latest, err := c.useRecord(ctx, ticks.StartName(c.key), lease, func(latest string) string {
 		if repeats, _ := start.Repeats(latest, history); repeats && !c.settings.again {
 			return latest
 		}
 		return start.Encode()
 	})
 	if err != nil {
-		if op := (*OpError)(nil); errors.As(err, &op) {
-			op.Key = c.key
-		}
 		return false, err
 	}
 	repeats, err := start.Repeats(latest, history)

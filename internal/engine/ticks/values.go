@@ -10,6 +10,9 @@ import (
 // SummaryName returns the name of a job's [Evicted].
 func SummaryName(job string) string { return "evicted-" + digest(job) }
 
+// StartName returns the name of the [Start] of a job's latest run.
+func StartName(job string) string { return "latest-" + digest(job) }
+
 // ReceiptName returns the name of a tick's receipt: a value that is [Completed] if the tick has completed. It is
 // written when a tick that belongs to no ordered series is evicted from the history.
 func ReceiptName(job, tick string) string { return "tick-" + digest(job+"\n"+tick) }
