@@ -14,7 +14,7 @@ import (
 
 // A service often gets .env through its shell, while a cron job lets quorum read it. Different values
 // would select different locks. godotenv resolves only uppercase names of earlier lines, and silently
-// drops or keeps any other reference, so a value that has one is marked as unusable.
+// drops or keeps any other reference or escape, so a value that has one is marked as unusable.
 const (
 	unresolvedName = "QUORUM_UNRESOLVED"
 	unresolved     = "\x00" // the value of that variable
@@ -22,7 +22,9 @@ const (
 
 var (
 	dotenvAssignment = regexp.MustCompile(`^\s*(?:export\s+)?([A-Z0-9_]+)\s*=`)
-	dotenvReference  = regexp.MustCompile(`\\\$|\$(?:\{[^}\s]*\}?|\w+\}?|[($])`)
+	// dotenvUnquoted matches an assignment without quotes, and separates its value from a comment.
+	dotenvUnquoted  = regexp.MustCompile(`^(\s*(?:export\s+)?[\w.]+\s*=)((?:\s*[^'"\s].*?)??)(?:\s+#.*)?\s*$`)
+	dotenvReference = regexp.MustCompile(`\\.|\x60|\$(?:\{[^}\s]*\}?|\w+\}?|[($])`)
 )
 
 // readDotenv returns the variables of a .env file, which need not exist.
@@ -35,13 +37,17 @@ func readDotenv(path string) (map[string]string, error) {
 	var text strings.Builder
 	sizes, total := map[string]int{}, 0 // of the expanded lines, because godotenv has no limit
 	for line := range strings.Lines(machinestores.PlainText(content)) {
+		if found := dotenvUnquoted.FindStringSubmatch(line); found != nil {
+			line = found[1] + found[2] + "\n" // godotenv starts a comment only at the last #
+		}
 		size := len(line)
 		text.WriteString(dotenvReference.ReplaceAllStringFunc(line, func(reference string) string {
 			name := reference[1:]
 			if braced, ok := strings.CutPrefix(name, "{"); ok {
 				name = strings.TrimSuffix(braced, "}")
 			}
-			if size += sizes[name]; sizes[name] > 0 || reference == `\$` {
+			size += sizes[name]
+			if isEscape := reference == `\$` || reference == `\"` || reference == `\\`; isEscape || sizes[name] > 0 {
 				return reference
 			}
 			return mark + reference

@@ -56,6 +56,8 @@ func TestDotenvHasTheValuesOfAShell(t *testing.T) {
 		"V='a\n# b\nV=c'":               "a\n# b\nV=c",
 		"V=\"a\nb\" # c":                "a\nb",
 		"export\tV=a\t# b":              "a",
+		"V=shop # see ticket #12":       "shop",
+		"V= # optional":                 "",
 		"V=#a#b":                        "#a#b",
 		`V="a\"b"`:                      `a"b`,
 		`V='p$a\n"${b}'`:                `p$a\n"${b}`,
@@ -75,7 +77,7 @@ func TestDotenvHasTheValuesOfAShell(t *testing.T) {
 func TestAmbiguousDotenvIsRejectedWithoutItsContent(t *testing.T) {
 	for _, dotenv := range []string{
 		"V=a$secret", "V=secret$OUTER", "V=secret$A\nA=later", "V=secret$$", "V=secret$1", "V=$(secret)", "A=\nV=${A:-secret}", "A=secret\nV={$A}",
-		"a=secret\nV=$a", "A=$secret\nV=$A", `V="secret`, "source secret", "V+=secret", "V=secr\xe9t",
+		"a=secret\nV=$a", "A=$secret\nV=$A", `V="secret`, "source secret", "V+=secret", `V="secret\s"`, `V=secret\&`, "V=`secret`", "V=secr\xe9t",
 	} {
 		_, err := prefixFrom(t, dotenv)
 		if !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), ".env") || strings.Contains(err.Error(), "secr") {

@@ -43,8 +43,8 @@ func (x *expander) lookup(name string) (string, bool, error) {
 	}
 	value, set := variables[name]
 	if strings.Contains(value, unresolved) {
-		return "", false, fmt.Errorf("%s: a $ in the value of %s does not refer to an uppercase variable of an earlier line; "+
-			"use $NAME or ${NAME}, or put a literal value in single quotes", x.dotenvPath, name)
+		return "", false, fmt.Errorf("%s: the value of %s has a backslash, a backtick or a $ that a shell may read differently; "+
+			"put a literal value in single quotes, and refer only to uppercase variables of earlier lines", x.dotenvPath, name)
 	}
 	return value, set, nil
 }

@@ -129,9 +129,12 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		once, _ = held.(*onceLock)
 		return held, err
 	})
-	if once != nil {
-		defer once.abandon()
-	}
+	started := false
+	defer func() {
+		if once != nil && !started { // otherwise closing the Locker would wait for the command
+			_ = s.release(ctx, once)
+		}
+	}()
 	switch {
 	case errors.Is(err, errTickCompleted):
 		if onTerminal() && !r.quiet {
@@ -173,6 +176,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 		message(s.reporter.stderr, "the command has exited; keeping the lock on %q until its remaining processes exit: %s; "+
 			"to start a daemon, use setsid and redirect both standard output and error", key, processList(awaited))
 	}
+	started = true
 	result, lost := holder.Run(commandEnvironment(environ, s, held, r.mode(), time.Now()), supervisor, signals)
 	if len(result.Background) > 0 {
 		message(s.reporter.stderr, "warning: the command has exited and left processes running without the lock on %q: %s; "+
@@ -273,8 +277,10 @@ func (r *runFlags) acquire(ctx context.Context, locker *quorum.Locker, key strin
 			options = append(options, quorum.Again())
 		}
 		options = append(options, quorum.Margin(time.Microsecond)) // the default would add to --margin, which the supervisor applies
-		options = append(options, labelWithTick(r.label, r.once)...)
-		return orNil(r.acquireTickAndKeys(ticks.WithStart(ctx, key, r.start), locker, key, options))
+		if r.start != nil {
+			ctx = ticks.WithStart(ctx, key, *r.start)
+		}
+		return orNil(r.acquireTickAndKeys(ctx, locker, key, options))
 	}
 	if len(r.also) > 0 {
 		return acquireAll(ctx, locker, key, r.also, options)

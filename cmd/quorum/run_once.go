@@ -37,7 +37,9 @@ type onceLock struct {
 
 // acquireOnce acquires the lock, or returns errTickCompleted if the tick has completed. ctx bounds only the
 // wait for the lock.
-func acquireOnce(ctx context.Context, locker *quorum.Locker, key, tick string, options []quorum.Option) (*onceLock, error) {
+func (r *runFlags) acquireOnce(ctx context.Context, locker *quorum.Locker, key string, options []quorum.Option) (*onceLock, error) {
+	tick := r.once
+	options = slices.Concat(options, labelWithTick(r.label, tick))
 	o := &onceLock{tick: tick, held: make(chan *quorum.Lease), outcome: make(chan error, 1), ended: make(chan struct{})}
 	onceCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	o.cancel = cancel
@@ -84,15 +86,6 @@ func (o *onceLock) end(result job.Result, lost error) {
 	}
 }
 
-// abandon makes Once release the lock without recording the tick, unless end has been called.
-// Otherwise closing the Locker would wait for a child process that was never started.
-func (o *onceLock) abandon() {
-	select {
-	case o.outcome <- errChildFailed:
-	default:
-	}
-}
-
 // add makes the keys of --also part of the lock.
 func (o *onceLock) add(also *quorum.Group) {
 	ctx, cancel := context.WithCancelCause(o.ctx)
@@ -119,14 +112,18 @@ func (o *onceLock) Remaining() time.Duration {
 // Leases returns the leases of all keys.
 func (o *onceLock) Leases() []*quorum.Lease { return append(o.also.Leases(), o.Lease) }
 
-// Release releases the keys of --also, and returns the result of Once. Before end, it abandons the tick.
+// Release releases the keys of --also, and returns the result of Once. Before end, it leaves the tick unrecorded.
 func (o *onceLock) Release(ctx context.Context) error {
-	o.abandon()
-	<-o.ended
-	if o.also == nil {
-		return o.err
+	select {
+	case o.outcome <- errChildFailed:
+	default:
 	}
-	return errors.Join(o.err, o.also.Release(ctx))
+	var err error
+	if o.also != nil {
+		err = o.also.Release(ctx)
+	}
+	<-o.ended
+	return errors.Join(o.err, err)
 }
 
 // maxLabel is the limit of quorum.Label in bytes.

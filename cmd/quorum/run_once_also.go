@@ -19,12 +19,12 @@ import (
 func (r *runFlags) acquireTickAndKeys(ctx context.Context, locker *quorum.Locker, key string, options []quorum.Option) (*onceLock, error) {
 	also := slices.DeleteFunc(slices.Clone(r.also), func(other string) bool { return other == key })
 	if len(also) == 0 {
-		return acquireOnce(ctx, locker, key, r.once, options)
+		return r.acquireOnce(ctx, locker, key, options)
 	}
 	var once *onceLock
 	var group *quorum.Group
 	first := func(options []quorum.Option) (err error) {
-		once, err = acquireOnce(ctx, locker, key, r.once, options)
+		once, err = r.acquireOnce(ctx, locker, key, options)
 		return err
 	}
 	second := func(options []quorum.Option) (err error) {
@@ -32,7 +32,10 @@ func (r *runFlags) acquireTickAndKeys(ctx context.Context, locker *quorum.Locker
 		return err
 	}
 	deadline, try := time.Now().Add(r.wait), append(slices.Clip(options), quorum.Wait(0))
-	for ; ; first, second = second, first {
+	for swap := r.again; ; swap = !r.again { // --again reopens the tick, so it must come last
+		if swap {
+			first, second = second, first
+		}
 		once, group = nil, nil
 		if err := first(options); err != nil {
 			return nil, err

@@ -30,8 +30,12 @@ func (r *runFlags) resolveTick(now time.Time) error {
 			return err
 		}
 	}
-	r.once, r.start = tick.Name, tick.Start
-	if !r.waitLimited && !tick.End.IsZero() {
+	r.once = tick.Name
+	if tick.End.IsZero() {
+		return nil
+	}
+	r.start = &tick.Start
+	if !r.waitLimited {
 		r.waitLimited, r.wait = true, max(tick.End.Sub(now).Round(time.Millisecond), minPeriodWait)
 	}
 	return nil
@@ -56,13 +60,14 @@ func checkTimeZone(once string) error {
 }
 
 // checkNumber rejects a tick such as 5 or 300, which is an interval without its unit unless the job has
-// had other ticks, as one that counts builds has. If the history is unavailable, the next start checks it.
+// had other numbers, as one that counts builds has. If the history is unavailable, the next start checks it.
 func (s *session) checkNumber(ctx context.Context, key, tick string) error {
 	if !period.MayLackUnit(tick) {
 		return nil
 	}
 	done, err := s.Ticks(ctx, key)
-	if err != nil || slices.ContainsFunc(done, func(other string) bool { return other != tick }) {
+	isOtherNumber := func(other string) bool { return other != tick && strings.Trim(other, "0123456789") == "" }
+	if err != nil || slices.ContainsFunc(done, isOtherNumber) {
 		return nil
 	}
 	return exit.Usagef("--once %[1]s: add a unit for an interval, as in %[1]sm, or a prefix for a one-off name, as in build-%[1]s", tick)

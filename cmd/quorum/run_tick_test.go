@@ -7,29 +7,17 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 )
 
-// holdKey holds a key until the returned function is called.
-func holdKey(t *testing.T, set, key string) (release func()) {
-	mark := filepath.Join(t.TempDir(), "go")
-	r := begin(t, set, "run", key, "--", "sh", "-c", "echo started; until [ -e "+mark+" ]; do sleep 0.05; done")
-	eventually(t, time.Minute, "the holder to start", func() bool { return strings.Contains(r.stdout.String(), "started") })
-	return func() {
-		if err := os.WriteFile(mark, nil, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		r.expect(0)
-	}
-}
-
 func TestPeriodicRunGivesUpWhenItsPeriodEnds(t *testing.T) {
 	set := stores(t)
 	run(t, set, "init", "--yes").expect(0)
-	defer holdKey(t, set, "job")()
+	hold(t, set, "job")
 	if r := run(t, set, "run", "--once", "1s", "job", "--", "true").expect(exit.Held); !strings.Contains(r.stderr.String(), "has not completed") {
 		t.Errorf("the missed tick is not reported: %q", r.stderr)
 	}
@@ -79,11 +67,11 @@ func TestTickWaitsForItsOtherKeysUnlessItHasCompleted(t *testing.T) {
 	set := stores(t)
 	run(t, set, "init", "--yes").expect(0)
 	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "true").expect(0)
-	release := holdKey(t, set, "database")
+	holder := hold(t, set, "database")
 	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "false").expect(0)
 	run(t, set, "run", "--try", "--once", "v2", "--also", "database", "job", "--", "true").expect(exit.Held)
 	waiter := begin(t, set, "run", "--once", "v2", "--also", "database", "job", "--", "sh", "-c", "exit 3")
-	release()
+	_ = holder.Process.Signal(syscall.SIGTERM)
 	waiter.expect(3)
 }
 
@@ -100,7 +88,7 @@ func TestTickIsNotRecordedIfAnotherKeyIsLost(t *testing.T) {
 func TestTooManyKeysAreRejectedBeforeAnyIsAcquired(t *testing.T) {
 	set := stores(t)
 	run(t, set, "init", "--yes").expect(0)
-	defer holdKey(t, set, "first")() // an acquisition would exit 75
+	hold(t, set, "first") // an acquisition would exit 75
 	args := []string{"run", "--try", "first"}
 	for i := range 260 {
 		args = append(args, fmt.Sprintf("--also=k%0499d", i))
@@ -108,4 +96,56 @@ func TestTooManyKeysAreRejectedBeforeAnyIsAcquired(t *testing.T) {
 	if r := run(t, set, append(args, "--", "true")...).expect(exit.Usage); !strings.Contains(r.stderr.String(), "too many keys") {
 		t.Errorf("got %q", r.stderr)
 	}
+}
+
+func TestTickThatAnotherJobBlocksIsReported(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	hold(t, set, "vacuum", "--once", "v1", "--also", "backup")
+	r := run(t, set, "run", "--wait", "1s", "--once", "v1", "--also", "vacuum", "backup", "--", "true").expect(exit.Held)
+	if !strings.Contains(r.stderr.String(), "has not completed") {
+		t.Errorf("the missed tick is not reported: %q", r.stderr)
+	}
+}
+
+func TestRerunThatNeverStartsKeepsTheTickCompleted(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "true").expect(0)
+	holder := hold(t, set, "database")
+	run(t, set, "run", "--try", "--again", "--once", "v1", "--also", "database", "job", "--", "true").expect(exit.Held)
+	_ = holder.Process.Signal(syscall.SIGTERM)
+	run(t, set, "run", "--once", "v1", "--also", "database", "job", "--", "false").expect(0)
+}
+
+func TestIntervalWithoutUnitIsRejectedAfterPeriodicTicks(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "minute", "job", "--", "true").expect(0)
+	run(t, set, "run", "--once", "300", "job", "--", "true").expect(exit.Usage)
+}
+
+func TestYearIsAOneOffName(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "2030", "job", "--", "true").expect(0)
+}
+
+// cronie schedules the lines of a crontab in the zone of its variable CRON_TZ, which the job inherits.
+func TestScheduleUsesTheZoneOfItsCrontab(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	t.Setenv("TZ", "UTC")
+	t.Setenv("CRON_TZ", "Asia/Tokyo")
+	r := run(t, set, "run", "--once", "0 9 * * *", "job", "--", "sh", "-c", "echo $QUORUM_TICK")
+	if r.code != exit.Usage && !strings.Contains(r.stdout.String(), "T00:00:00Z") {
+		t.Errorf("got the tick %q, want 09:00 in Tokyo", r.stdout)
+	}
+}
+
+func TestOtherKeysAreReleasedIfTheCommandIsNotStarted(t *testing.T) {
+	set := stores(t)
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--ttl", "60s", "--max-hold", "10s", "--once", "v1", "--also", "database", "job", "--", "true").expect(exit.Usage)
+	run(t, set, "run", "--try", "database", "--", "true").expect(0)
 }

@@ -39,5 +39,5 @@ func (j *job) withStart(at, until time.Time) context.Context {
 	if location != time.Local || j.ctx == nil { // Once rejects a nil context
 		return j.ctx
 	}
-	return ticks.WithStart(j.ctx, j.key, ticks.Start{From: at, Until: until})
+	return ticks.WithStart(j.ctx, j.key, ticks.Start{From: at.In(until.Location()), Until: until})
 }

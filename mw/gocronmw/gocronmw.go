@@ -172,10 +172,10 @@ func (j *job) confirm(ctx context.Context, p *period) error {
 // withStart lets Once detect machines in other time zones, unless the tick is the same in all of them
 // or is an additional run.
 func (j *job) withStart(ctx context.Context, p *period) context.Context {
-	if scheduled := p.at.Nanosecond() == 0; !scheduled || intervalOf(j.ticks.job.Schedule()) > 0 {
+	if scheduled := p.at.Nanosecond() == 0; !scheduled || !usesLocalTime(j.ticks.job.Schedule()) {
 		return ctx
 	}
-	return ticks.WithStart(ctx, j.key, ticks.Start{From: p.at, Until: p.until})
+	return ticks.WithStart(ctx, j.key, ticks.Start{From: p.at.In(p.until.Location()), Until: p.until})
 }
 
 func (j *job) run() error {

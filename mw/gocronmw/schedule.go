@@ -2,6 +2,7 @@ package gocronmw
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -109,6 +110,12 @@ func intervalOf(schedule gocron.JobSchedule) time.Duration {
 		}
 	}
 	return 0
+}
+
+// usesLocalTime reports whether the ticks of a schedule depend on the scheduler's time zone.
+func usesLocalTime(schedule gocron.JobSchedule) bool {
+	s, _ := schedule.(gocron.CronJobSchedule)
+	return intervalOf(schedule) == 0 && !strings.Contains(s.Crontab, "TZ=")
 }
 
 // defaultOptions returns the options that make an interval fire at the boundaries that name its ticks,

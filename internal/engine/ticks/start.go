@@ -17,7 +17,7 @@ type Start struct {
 	Tick string
 	// Neighbor is the adjacent tick if the run started within moments of their boundary.
 	Neighbor string
-	// From and Until are the time that the run accounts for, if the tick depends on the time zone of Until.
+	// From and Until are the time that the run accounts for, if the tick depends on the time zone of From.
 	From, Until time.Time
 }
 
@@ -27,7 +27,7 @@ type storedStart struct {
 	Neighbor string `json:"neighbor"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	Offset   int    `json:"offset"` // of the time zone at Until, in seconds east of UTC
+	Offset   int    `json:"offset"` // of the time zone at From, in seconds east of UTC
 }
 
 type startKey struct{ job string }
@@ -40,13 +40,18 @@ func WithStart(ctx context.Context, job string, start Start) context.Context {
 
 // StartOf returns the value that WithStart has set for job.
 func StartOf(ctx context.Context, job string) (start Start, needed bool) {
-	start, _ = ctx.Value(startKey{job}).(Start)
-	return start, start != Start{}
+	start, needed = ctx.Value(startKey{job}).(Start)
+	return start, needed
 }
 
-// Encode returns the stored form of s.
-func (s Start) Encode() string {
-	_, offset := s.Until.Zone()
+// Replace returns the stored form of s, which replaces latest. A retry keeps the neighbor of the first
+// attempt, because its own start says nothing about the schedule.
+func (s Start) Replace(latest string) string {
+	var first storedStart
+	if json.Unmarshal([]byte(latest), &first) == nil && first.Tick == s.Tick {
+		s.Neighbor = first.Neighbor
+	}
+	_, offset := s.From.Zone()
 	text, _ := json.Marshal(storedStart{s.Tick, s.Neighbor, s.From.Unix(), s.Until.Unix(), offset}) // strings and numbers cannot fail
 	return string(text)
 }
@@ -59,7 +64,7 @@ func (s Start) Repeats(latest string, completed History) (bool, error) {
 		return false, nil
 	}
 	overlaps := s.From.Unix() < other.Until && other.From < s.Until.Unix()
-	ours := time.Unix(other.Until, 0).In(s.Until.Location())
+	ours := time.Unix(other.From, 0).In(s.From.Location())
 	if _, offset := ours.Zone(); overlaps && offset != other.Offset {
 		theirs := ours.In(time.FixedZone("", other.Offset))
 		return true, fmt.Errorf("%w: tick %q in UTC%s overlaps tick %q, which has completed in UTC%s; use the same time zone on all machines",

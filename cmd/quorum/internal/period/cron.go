@@ -3,6 +3,7 @@ package period
 import (
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -40,6 +41,9 @@ func cronTick(text string, now time.Time) (Tick, error) {
 }
 
 func parseCron(text string) (schedules.Schedule, *time.Location, error) {
+	if zone := os.Getenv("CRON_TZ"); zone != "" && !strings.Contains(text, "TZ=") { // a job inherits it from its crontab
+		text = "CRON_TZ=" + zone + " " + text
+	}
 	fields := strings.Fields(text)
 	last := &fields[len(fields)-1]
 	if strings.Contains(*last, "=") { // the parser would panic

@@ -17,7 +17,7 @@ type Tick struct {
 	Name  string
 	End   time.Time   // when the next tick begins, or zero for a one-off name
 	Local bool        // the tick depends on the machine's time zone
-	Start ticks.Start // how the tick was derived from the clock
+	Start ticks.Start // how the tick was derived from the clock, unless it is a name
 }
 
 // TickAt returns the tick of a job that starts at now. value is a calendar period, an interval, a cron

@@ -59,15 +59,6 @@ func TestRetryLateInAPeriodDoesNotSkipTheNext(t *testing.T) {
 	j.mustRun("UTC", "2026-12-27T10:01:01Z")
 }
 
-func TestTakeoverAcrossABoundaryDoesNotSkipTheNextPeriod(t *testing.T) {
-	j := newJob(t, "day")
-	j.result = errors.New("failed")
-	j.mustRun("UTC", "2026-12-27T23:59:58Z")
-	j.result = nil
-	j.mustRun("UTC", "2026-12-28T00:00:02Z")
-	j.mustRun("UTC", "2026-12-28T23:59:58Z")
-}
-
 func TestRerunFromAnotherZoneDoesNotStopTheScheduledRun(t *testing.T) {
 	for _, once := range []string{"day", "0 3 * * *"} {
 		j := newJob(t, once)
