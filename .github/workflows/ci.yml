@@ -41,5 +41,5 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make test HEAVY=1
       - run: make test PACKAGES="./stores/sqlitestore ./cmd/quorum/internal/storeset"
-      - name: Run a command under the default local lock
-        run: go run ./cmd/quorum run --try smoke -- true
+      - name: Run a command under a local lock
+        run: go run ./cmd/quorum run --store local --try smoke -- true

@@ -63,7 +63,8 @@ func testMain(m *testing.M) int {
 	}
 	binary, systemFile = filepath.Join(dir, "quorum"), filepath.Join(dir, "stores")
 	files := "-X=github.com/quorumlock/quorum/internal/machinestores."
-	ldflags := "-ldflags=-w " + files + "File=" + systemFile + " " + files + "Settings=" + systemFile + ".yaml"
+	ldflags := "-ldflags=-w " + files + "File=" + systemFile + " " + files + "Settings=" + systemFile + ".yaml " +
+		files + "Directory=" + filepath.Join(dir, "local")
 	if out, err := exec.Command("go", "build", "-o", binary, ldflags, ".").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build the CLI: %v\n%s", err, out)
 		return 1

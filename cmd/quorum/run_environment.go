@@ -33,17 +33,13 @@ var lockVariables = []string{keyVariable, tokenVariable, validUntilVariable, slo
 // commandEnvironment returns the inherited environment plus the configured stores and the lock
 // variables. The expiry time in it is a lower bound, since renewals only extend it.
 func commandEnvironment(inherited []string, s *session, held lock, mode string, now time.Time) []string {
-	drop := slices.Clone(lockVariables)
-	if s.set.Named { // heldVariable has the new set, if there is one
-		drop = append(drop, storeset.Variable, "QUORUM_NEW_STORES", "QUORUM_NEW_MAX_TTL", "QUORUM_NEW_STRATEGY")
-	}
+	// heldVariable has the new set, if there is one.
+	drop := slices.Concat(lockVariables, []string{storeset.Variable, "QUORUM_NEW_STORES", "QUORUM_NEW_MAX_TTL", "QUORUM_NEW_STRATEGY"})
 	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
 		return slices.Contains(drop, name)
 	})
-	if s.set.Named {
-		env = append(env, storeset.Variable+"="+s.set.ForCommand())
-	}
+	env = append(env, storeset.Variable+"="+s.set.ForCommand())
 	if slot, ok := held.(*quorum.Slot); ok {
 		env = append(env, slotVariable+"="+strconv.Itoa(slot.Number()))
 	}

@@ -50,7 +50,7 @@ func (l *storeList) check(source string) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Set{DSNs: dsns, Named: true, From: source, InFile: true, Notes: passwordWarnings(path, found)}, nil
+	return &Set{DSNs: dsns, From: source, InFile: true, Notes: passwordWarnings(path, found)}, nil
 }
 
 // passwordWarnings returns a warning if a world-readable file contains passwords.

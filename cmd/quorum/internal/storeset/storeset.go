@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -104,7 +105,7 @@ func (f *Flags) RegisterStores(flags *pflag.FlagSet) {
 			"mysql://user@host/db, mongodb://host,host/db, dynamodb://table?region=name,\n"+
 			"etcd://host:port, consul://host:port, file:/directory, sqlite:/file,\n"+
 			"or local for a per-user directory on this machine\n"+
-			"(default: "+Variable+", else --config, else "+machinestores.File+", else local)")
+			"(default: "+Variable+", else --config, else "+machinestores.File+")")
 	flags.StringVar(&f.File, "stores-file", "", "file with one DSN per line; # begins a comment")
 	flags.DurationVar(&f.MaxTTL, "max-ttl", core.DefaultMaxTTL, "maximum --ttl of any client; must be the same on all clients")
 }
@@ -233,21 +234,20 @@ func (f *Flags) Named() bool { return len(f.Stores) > 0 || f.File != "" }
 // Set is a validated list of stores.
 type Set struct {
 	DSNs   []string
-	Named  bool     // the stores were specified by a flag, a variable or a file
 	From   string   // the source of the list
 	InFile bool     // the list comes from a file or a pipe
 	Notes  []string // warnings for the user, such as about a readable password
 }
 
 // Find returns the stores from the flags, or else from the configuration including system-wide
-// files, or else the user's local directory.
+// files. There is no default, because a job that lacks its configuration would then run on every machine.
 func (f *Flags) Find() (*Set, error) {
 	switch {
 	case len(f.Stores) > 0 && f.File != "":
 		return nil, exit.Usagef("--store and --stores-file are mutually exclusive")
 	case len(f.Stores) > 0:
 		dsns, err := checkArguments(f.Stores)
-		return &Set{DSNs: dsns, Named: true, From: "--store"}, err
+		return &Set{DSNs: dsns, From: "--store"}, err
 	case f.listed != nil:
 		set, err := f.listed.check("--new-stores-file " + f.File)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -265,25 +265,28 @@ func (f *Flags) Find() (*Set, error) {
 	if err != nil {
 		return nil, &exit.Error{Code: exit.Usage, Err: err}
 	}
+	if len(found) == 0 {
+		return nil, f.noStoresError()
+	}
 	var notes []string
 	for _, warning := range settings.Warnings() {
 		notes = append(notes, "warning: "+warning)
 	}
-	if len(found) > 0 {
-		from := settings.From("stores")
-		dsns, err := checkDSNs(from, found)
-		path, _ := settings.File("stores")
-		return &Set{DSNs: dsns, Named: true, From: from, InFile: path != "", Notes: append(notes, passwordWarnings(path, found)...)}, err
-	}
+	from := settings.From("stores")
+	dsns, err := checkDSNs(from, found)
+	path, _ := settings.File("stores")
+	return &Set{DSNs: dsns, From: from, InFile: path != "", Notes: append(notes, passwordWarnings(path, found)...)}, err
+}
+
+func (f *Flags) noStoresError() error {
 	if slices.Contains(f.unread, "QUORUM_STORE") {
-		return nil, exit.Usagef("no stores configured: QUORUM_STORE is not recognized; did you mean QUORUM_STORES?")
+		return exit.Usagef("no stores configured: QUORUM_STORE is not recognized; did you mean QUORUM_STORES?")
 	}
-	dsn, err := machinestores.Expand(machinestores.Local)
-	if err != nil {
-		return nil, exit.Usagef("no stores configured with --store: %w", err)
+	remedies := fmt.Sprintf("to share locks between machines, set %s or list the stores in %s", Variable, machinestores.File)
+	if runtime.GOOS != "windows" {
+		remedies += "; to lock only for this user on this machine, pass --store local"
 	}
-	return &Set{DSNs: []string{dsn}, Notes: append(notes,
-		"no stores configured, so locks are local to this machine; pass --store local to suppress this message")}, nil
+	return exit.Usagef("no stores configured; %s", remedies)
 }
 
 // Open opens stores of any kind that the CLI supports. The caller must close the result or the

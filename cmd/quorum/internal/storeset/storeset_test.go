@@ -37,7 +37,7 @@ func TestFlagsOverrideEnvironment(t *testing.T) {
 		{Flags{Stores: []string{"'file:/flag'\r"}}, []string{"file:///flag"}},
 		{Flags{File: file}, []string{"file:///one", "file:///two"}},
 	} {
-		if got, err := c.flags.Find(); err != nil || !slices.Equal(got.DSNs, c.want) || got.Notes != nil || !got.Named {
+		if got, err := c.flags.Find(); err != nil || !slices.Equal(got.DSNs, c.want) || got.Notes != nil {
 			t.Errorf("%+v: got %+v, %v, want %q", c.flags, got, err, c.want)
 		}
 	}
@@ -110,38 +110,11 @@ func TestEmptyStoresVariableIsAnError(t *testing.T) {
 	}
 }
 
-// The warning that a lock is local to this machine appears only if local was not requested.
-func TestImplicitLocalStoreProducesWarning(t *testing.T) {
+func TestMisspelledVariableIsNamed(t *testing.T) {
 	useTempSystemFiles(t)
-	newLocalDirectory(t)
-	t.Setenv(Variable, "local")
-	named, err := (&Flags{}).Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Unsetenv(Variable); err != nil { // t.Setenv restores it
-		t.Fatal(err)
-	}
-	unnamed, err := (&Flags{}).Find()
-	if err != nil || unnamed.Named || len(unnamed.Notes) != 1 || !strings.Contains(unnamed.Notes[0], "--store local") {
-		t.Errorf("without configured stores: %+v, %v; want a note that names --store local", unnamed, err)
-	}
 	t.Setenv("QUORUM_STORE", "redis://locks")
-	if _, err := (&Flags{}).Find(); exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), "QUORUM_STORES") {
-		t.Errorf("misspelled variable: %v, want a usage error with its name", err)
-	}
-	flag, err1 := (&Flags{Stores: []string{"Local"}}).Find()
-	if err := os.WriteFile(machinestores.File, []byte("local\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	file, err2 := (&Flags{}).Find()
-	if err1 != nil || err2 != nil {
-		t.Fatal(err1, err2)
-	}
-	for _, set := range []*Set{named, flag, file} {
-		if !set.Named || set.Notes != nil || !slices.Equal(set.DSNs, unnamed.DSNs) {
-			t.Errorf("explicit local store: %+v, want %q without a note", set, unnamed.DSNs)
-		}
+	if _, err := (&Flags{}).Find(); exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), "did you mean QUORUM_STORES") {
+		t.Errorf("Find() = %v, want a usage error with the correct name", err)
 	}
 }
 
@@ -202,7 +175,7 @@ func TestLocalStoreIsAcceptedBeforeItsDirectoryExists(t *testing.T) {
 	}
 	const settings = "default:\n  stores: [local]\n"
 	for name, selectLocal := range map[string]func(*testing.T, *Flags){
-		"flag":                 func(_ *testing.T, f *Flags) { f.Stores = []string{"local"} },
+		"flag":                 func(_ *testing.T, f *Flags) { f.Stores = []string{"Local"} },
 		"variable":             func(t *testing.T, _ *Flags) { t.Setenv(Variable, "local") },
 		"stores file":          func(t *testing.T, f *Flags) { f.File = write(t, filepath.Join(t.TempDir(), "stores"), "local\n") },
 		"settings file":        func(t *testing.T, f *Flags) { f.Config = write(t, filepath.Join(t.TempDir(), "q.yaml"), settings) },
@@ -218,8 +191,8 @@ func TestLocalStoreIsAcceptedBeforeItsDirectoryExists(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if want := []string{"file://" + machinestores.Directory}; !set.Named || !slices.Equal(set.DSNs, want) {
-				t.Errorf("Find() = %+v, want the named stores %q", set, want)
+			if want := []string{"file://" + machinestores.Directory}; set.Notes != nil || !slices.Equal(set.DSNs, want) {
+				t.Errorf("Find() = %+v, want the stores %q without a note", set, want)
 			}
 		})
 	}
