@@ -165,10 +165,6 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 			"to start a daemon, use setsid and redirect both standard output and error", key, processList(awaited))
 	}
 	result, lost := holder.Run(commandEnvironment(environ, s, held, r.mode(), time.Now()), supervisor, signals)
-	if len(result.Background) > 0 {
-		message(s.reporter.stderr, "warning: the command has exited and left processes running without the lock on %q: %s; "+
-			"end the script with wait, or start a daemon with setsid and redirect both standard output and error", key, processList(result.Background))
-	}
 	if once != nil {
 		if result.Interrupted {
 			message(s.reporter.stderr, "job %q was interrupted by a signal, so tick %s is not recorded and can run again", key, r.once)

@@ -83,7 +83,6 @@ type ending struct {
 	cause      func(*cell)
 	small      bool
 	terminal   bool // the job runs in an interactive shell
-	unnoticed  bool // quorum receives no signal
 	outlastTTL bool // the workers continue until the lease could have expired
 	onlyQuorum bool
 	setting    string // an environment variable for quorum
@@ -91,13 +90,13 @@ type ending struct {
 
 func endings() []ending {
 	all := []ending{
-		{name: "success", cause: func(c *cell) { c.write("finish", "0") }, unnoticed: true},
-		{name: "failure", cause: func(c *cell) { c.write("finish", "3") }, unnoticed: true},
-		{name: "closed pipe", cause: func(c *cell) { _ = c.output.Close() }, unnoticed: true},
+		{name: "success", cause: func(c *cell) { c.write("finish", "0") }},
+		{name: "failure", cause: func(c *cell) { c.write("finish", "3") }},
+		{name: "closed pipe", cause: func(c *cell) { _ = c.output.Close() }},
 		{name: "Ctrl-C", cause: func(c *cell) { c.shell.send("\x03") }, terminal: true, small: true},
 		{name: "hangup", cause: func(c *cell) { _ = c.shell.cmd.Process.Signal(syscall.SIGHUP) }, terminal: true},
 		{name: "Ctrl-Z", cause: (*cell).suspendAndResume, terminal: true},
-		{name: "SIGTERM to the command", cause: func(c *cell) { c.kill(c.command, syscall.SIGTERM) }, unnoticed: true, small: true},
+		{name: "SIGTERM to the command", cause: func(c *cell) { c.kill(c.command, syscall.SIGTERM) }, small: true},
 		{name: "SIGKILL to the command", cause: func(c *cell) { c.kill(c.command, syscall.SIGKILL) }},
 		{name: "SIGKILL to the parent", cause: func(c *cell) { c.kill(c.parent, syscall.SIGKILL) }, outlastTTL: true, onlyQuorum: true},
 		{name: "SIGKILL to the holder", cause: func(c *cell) { c.kill(c.holder().Pid, syscall.SIGKILL) }, outlastTTL: true, onlyQuorum: true},
@@ -252,8 +251,7 @@ func TestWorkNeverOverlapsWithTheNextHolder(t *testing.T) {
 		}
 		c := newCell(t)
 		overlapped := c.play(quorumLock(), command, e)
-		warned := strings.Contains(c.read("errors"), "running without the lock")
-		if overlapped && !(e.unnoticed && warned) { // quorum warns only after an undisturbed exit 0
+		if overlapped {
 			t.Errorf("the work overlapped with the next holder; standard error:\n%s", c.read("errors"))
 		}
 		if !whole || e.onlyQuorum {

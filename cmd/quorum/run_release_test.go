@@ -143,11 +143,47 @@ func TestJobEndsWhileItsHolderIsSuspended(t *testing.T) {
 	r.expect(143)
 }
 
-func TestSuccessWarnsAboutBackgroundProcesses(t *testing.T) {
+func TestWorkerOfASuccessfulCommandKeepsTheLockUntilItExits(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "pid")
-	r := run(t, stores(t), "run", "key", "--", "sh", "-c", leaveProcess("", "", file)+"exit 0").expect(0)
-	r.mentions("without the lock", "(pid "+strconv.Itoa(pids(t, file, 1)[0])+")", "wait")
+	set, finish := stores(t), filepath.Join(t.TempDir(), "finish")
+	r := begin(t, set, "run", "--once", "t1", "job", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done &`, finish)
+	r.awaitMessage("keeping the lock")
+	run(t, set, "run", "--try", "job", "--", "true").expect(exit.Held)
+	if err := os.WriteFile(finish, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r.expect(0)
+	run(t, set, "run", "--once", "t1", "job", "--", "false").expect(0) // the tick is recorded
+}
+
+func TestTickIsNotRecordedIfItsWorkerIsStopped(t *testing.T) {
+	for name, c := range map[string]struct {
+		stop func(t *testing.T, r *running, set string, worker int)
+		code int
+	}{
+		"stop signal": {func(_ *testing.T, r *running, _ string, _ int) { r.signal(syscall.SIGTERM) }, 0},
+		"lost lock":   {func(t *testing.T, _ *running, set string, _ int) { run(t, set, "force", "--yes", "job").expect(0) }, exit.Lost},
+		"stop signal that reaches the worker first": {func(t *testing.T, r *running, _ string, worker int) {
+			suspend(t, r.Process)
+			r.signal(syscall.SIGTERM)
+			_ = syscall.Kill(worker, syscall.SIGTERM)
+			eventually(t, time.Minute, "the worker to exit", func() bool { return !alive(worker) })
+			r.signal(syscall.SIGCONT)
+		}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			set, file := stores(t), filepath.Join(t.TempDir(), "pid")
+			r := begin(t, set, "run", "--once", "t1", "job", "--", "sh", "-c", leaveProcess("", "", file)+"exit 0")
+			r.awaitMessage("keeping the lock")
+			worker := pids(t, file, 1)[0]
+			c.stop(t, r, set, worker)
+			if r.expect(c.code); alive(worker) {
+				t.Error("the worker has outlived the lock")
+			}
+			run(t, set, "run", "--once", "t1", "job", "--", "echo", "retried").expect(0).output("retried")
+		})
+	}
 }
 
 func TestInterruptedJobIsNotRecorded(t *testing.T) {

@@ -59,7 +59,7 @@ func TestDaemonDoesNotKeepTheLock(t *testing.T) {
 	useLongTTL(t)
 	set := stores(t)
 	file := filepath.Join(t.TempDir(), "pids")
-	run(t, set, "run", "key", "--", "sh", "-c", "sleep 1000 & echo $! >"+file+"; exit 0").expect(0)
+	run(t, set, "run", "key", "--", "sh", "-c", "nohup sleep 1000 >/dev/null 2>&1 & echo $! >"+file+"; exit 0").expect(0)
 	daemon := pids(t, file, 1)[0]
 	run(t, set, "run", "key", "--", "true").expect(0)
 	if !alive(daemon) {

@@ -41,9 +41,8 @@ type toHolder struct {
 
 // Result describes how a job ended.
 type Result struct {
-	Code        int       // the child's exit code
-	Interrupted bool      // a stop signal arrived while the job ran
-	Background  []Process // processes that are not daemons, but keep running without the lock
+	Code        int  // the child's exit code
+	Interrupted bool // a stop signal arrived before the child and its workers had exited
 }
 
 // receive returns the messages of another process. The channel is closed when that process exits.

@@ -179,9 +179,6 @@ func (p *Parent) commandExited(status syscall.WaitStatus) {
 		p.killJob()
 	}
 	p.aftermath = &aftermath{code: exitCode(status), next: time.After(pollInterval)}
-	if p.undisturbed() {
-		p.pingRelay()
-	}
 }
 
 // abandon handles the death of the relay.

@@ -11,7 +11,7 @@ import (
 // settleChecks is the number of checks, pollInterval apart, for which the parent watches a job whose
 // child has exited before it draws a conclusion. In that time a new daemon detaches, most processes
 // that were signaled exit, and a signal for the whole process group reaches the parent, even if the
-// child's handler was faster.
+// job's processes have handled it faster.
 const settleChecks = 4
 
 // pingLimit bounds the wait for a relay that is suspended.
@@ -21,15 +21,18 @@ const pingLimit = 5 * time.Second
 type aftermath struct {
 	code      int // the child's exit code
 	checks    int
+	idle      bool // the latest check found no worker
 	announced bool // the holder knows which processes keep the lock
 	next      <-chan time.Time
 	// awaitRelayUntil is zero unless the relay has yet to return a ping.
 	awaitRelayUntil time.Time
 }
 
-// pingRelay keeps the job from settling until the relay has run. On a busy machine, the relay may take
-// longer than settleChecks to forward the stop signal that made the child exit 0.
-func (p *Parent) pingRelay() {
+// awaitLateSignal lets the job settle again after its last process has exited, and not before the relay has
+// run. On a busy machine, the relay may take longer than settleChecks to forward the stop signal that ended
+// that process.
+func (p *Parent) awaitLateSignal() {
+	p.aftermath.checks, p.aftermath.next = 0, time.After(pollInterval)
 	if os.Getppid() == p.relayPID { // otherwise the relay has died
 		p.aftermath.awaitRelayUntil = time.Now().Add(pingLimit)
 		_ = syscall.Kill(p.relayPID, ping)
@@ -62,28 +65,24 @@ func (a *aftermath) schedule() {
 }
 
 // checkRelease applies the rule for the release: after the child has exited, the lock is kept until
-// every living descendant is a daemon. The only exception is a child that exits 0 without any stop
-// signal, whose background processes keep running without the lock.
+// every living descendant is a daemon.
 func (p *Parent) checkRelease() {
 	a := p.aftermath
 	workers, complete := p.workers()
-	idle := complete && len(workers) == 0
+	wasIdle := a.idle
+	a.idle = len(workers) == 0
+	recordsSuccess := p.plan.RecordsSuccess && a.code == 0 && !p.interrupted && !p.abandoned
 	settled := a.checks >= settleChecks
-	undisturbed := p.undisturbed()
-	awaitsLateSignal := undisturbed && p.plan.RecordsSuccess && !settled
 	switch {
-	case idle && !awaitsLateSignal:
+	case a.idle && recordsSuccess && !wasIdle:
+		p.awaitLateSignal()
+	case a.idle && complete && (settled || !recordsSuccess):
 		p.finishJob(Result{Code: a.code, Interrupted: p.interrupted})
-	case settled && undisturbed:
-		p.finishJob(Result{Background: describe(workers)})
 	case settled && !a.announced && len(workers) > 0:
 		a.announced = true
 		p.tellHolder(toHolder{Awaited: describe(workers)})
 	}
 }
-
-// undisturbed reports whether the child has exited 0, and no stop signal is known so far.
-func (p *Parent) undisturbed() bool { return p.aftermath.code == 0 && !p.interrupted && !p.abandoned }
 
 // finishJob lets the holder release the lock. If the relay was killed, the lock expires instead.
 func (p *Parent) finishJob(result Result) {

@@ -147,7 +147,7 @@ func (s *Supervisor) outlast(command survivors, reports <-chan toHolder) error {
 		}
 		select {
 		case m := <-reports:
-			if m.Result != nil && len(m.Result.Background) == 0 {
+			if m.Result != nil {
 				return nil // only daemons are left
 			}
 		case <-time.After(checkInterval):
