@@ -31,6 +31,9 @@ type repetitions struct {
 	pause       time.Duration // the bound of the latest pause for a turn
 	votes       []Vote        // of the latest attempt that only queues rejected
 	firstTurnAt clock.Instant // when the first such attempt ended
+
+	overdue      countdowns    // the latest one of each store
+	overduePause time.Duration // the bound of the latest pause for them
 }
 
 // retryWithoutHolder returns the retry that a rejected lease needs to learn whether anybody holds the lock.

@@ -25,6 +25,7 @@ import (
 type call struct {
 	*Store
 	modelstore.Call
+	decidedOn *snapshot // of the latest decision of Update
 }
 
 // decision applies the model to the state that was read.
@@ -59,6 +60,7 @@ func (c *call) Update(ctx context.Context, key string, decide decision) error {
 		if err != nil {
 			return c.Fail(err)
 		}
+		c.decidedOn = snap
 		var p *plan
 		if p, err = c.plan(snap, key, decide); err != nil {
 			return c.Fail(err)

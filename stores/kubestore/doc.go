@@ -21,10 +21,10 @@
 //
 // Waiters are woken by a watch on the Lease, in no particular order.
 //
-// The timestamps in a Lease are ignored, because they come from another machine's clock. A client times
-// a vote exactly, with a local clock that includes system suspend, so a lock is never free early. While
-// it does so, TryAcquire returns [quorum.ErrHeld] with the remaining time in Left, and the countdown
-// continues across attempts of the same Locker.
+// The timestamps in a Lease never expire a vote, because they come from another machine's clock. A client
+// times a vote exactly, with a local clock that includes system suspend, so a lock is never free early.
+// The countdown continues across attempts of the same Locker. If the holder's timestamp is more than its
+// TTL old, the rejection has [quorum.RefusedError.Overdue] set, and even TryAcquire waits for the countdown.
 //
 // A client detects data loss by a record that is missing or was created again, or by resource versions
 // that have decreased.

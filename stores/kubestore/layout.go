@@ -97,6 +97,9 @@ type voteValue struct {
 	Token   int64  `json:"token"`
 	Since   int64  `json:"since"` // in microseconds by the holder's clock; informational
 	Label   string `json:"label,omitempty"`
+	// Renewed is when the beat was written, in microseconds by the writer's clock, or zero if unknown.
+	// It decides only whether a client waits for the vote to expire; see [call.markOverdue].
+	Renewed int64 `json:"renewed,omitempty"`
 	expiring
 }
 

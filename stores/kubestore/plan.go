@@ -3,6 +3,7 @@ package kubestore
 import (
 	"bytes"
 	"crypto/rand"
+	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
@@ -42,7 +43,7 @@ func (c *call) plan(snap *snapshot, key string, decide decision) (*plan, error) 
 			state.Counter = snap.count.Number
 		}
 		if !bytes.Equal(before, encodeName(&state)) {
-			p.after = snap.changed(&state, c.Request.Owner.Hex(), now)
+			p.after = snap.changed(&state, c.Request.Owner.Hex(), now, c.wall())
 		}
 	}
 	begins := rec.Standing == model.Quarantined && (votingState != model.Quarantined || end != rec.End)
@@ -83,7 +84,7 @@ func (c *call) planRecord(snap *snapshot, rec *model.Record, begins bool, beat s
 }
 
 // changed returns the snapshot with the model's changes. owner is the ID of the requesting owner.
-func (s *snapshot) changed(state *model.KeyState, owner string, now model.Time) *snapshot {
+func (s *snapshot) changed(state *model.KeyState, owner string, now model.Time, wall time.Time) *snapshot {
 	after := *s
 	after.count = countValue{Number: state.Counter, Writer: state.Writer, Keep: int64(state.Keep), Last: uint8(state.Last)}
 	after.hasCount = state.Known
@@ -96,13 +97,16 @@ func (s *snapshot) changed(state *model.KeyState, owner string, now model.Time) 
 		}
 		var before expiring
 		if had := s.vote(value.Owner); had != nil {
-			before = had.expiring
+			before, value.Renewed = had.expiring, had.Renewed
 		}
 		known := now.Add(s.left[before.Beat])
 		if value.Owner == owner {
 			known = now + 1 // as in modelName
 		}
 		value.expiring = s.renewed(before, known, v.Until, now)
+		if value.Beat != before.Beat {
+			value.Renewed = wall.UnixMicro()
+		}
 		after.votes = append(after.votes, value)
 	}
 	mark := func(had []markValue, m markValue, end model.Time) markValue {

@@ -133,7 +133,10 @@ func (s *Store) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, er
 	if request.Queued(&r) {
 		r.Wait = quorum.WaitWatch
 	}
-	return s.decider(ctx, request.Acquire, &r).Acquire(ctx, r)
+	c := s.newCall(request.Acquire, &r)
+	grant, err := c.decider(ctx).Acquire(ctx, r)
+	c.markOverdue(err)
+	return grant, err
 }
 
 // Extend implements [quorum.Store].
@@ -178,7 +181,14 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 
 // decider returns the model store that executes one call.
 func (s *Store) decider(ctx context.Context, v request.Verb, r *quorum.Request) *modelstore.Store {
-	c := &call{Store: s, Call: s.remote.Begin(v, r)}
+	return s.newCall(v, r).decider(ctx)
+}
+
+func (s *Store) newCall(v request.Verb, r *quorum.Request) *call {
+	return &call{Store: s, Call: s.remote.Begin(v, r)}
+}
+
+func (c *call) decider(ctx context.Context) *modelstore.Store {
 	if err := c.admit(ctx); err != nil {
 		return c.Reject(err)
 	}
