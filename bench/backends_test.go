@@ -34,7 +34,9 @@ type backend struct {
 
 var redisBackend = backend{
 	name: "Redis", dsn: "redis://%s", opener: redisstore.Opener(),
-	start: func(tb testing.TB, _ bool) string { return testserver.Redis(tb).Addr },
+	start: func(tb testing.TB, _ bool) string {
+		return testserver.Redis(tb, testserver.RedisConfig("appendonly no")).Addr
+	},
 }
 
 // deployment is a quorum of running servers.

@@ -32,7 +32,7 @@ func start(tb testing.TB, n int, delay time.Duration) *servers {
 	tb.Helper()
 	s := &servers{tb: tb, delay: delay}
 	for range n {
-		node := testserver.Redis(tb)
+		node := testserver.Redis(tb, testserver.RedisConfig("appendonly no"))
 		info := redis.NewClient(&redis.Options{Addr: node.Addr, MaxRetries: -1, ContextTimeoutEnabled: true, PoolSize: 1})
 		tb.Cleanup(func() { _ = info.Close() })
 		s.nodes, s.info, s.addrs = append(s.nodes, node), append(s.info, info), append(s.addrs, s.clientAddr(node.Addr))

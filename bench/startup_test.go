@@ -61,7 +61,7 @@ func lockPrograms(b *testing.B) []program {
 	for _, c := range []struct {
 		name   string
 		stores []string
-	}{{"file store", []string{"file:" + filepath.Join(dir, "locks")}}, {"1 Redis server", []string{"redis://" + testserver.Redis(b).Addr}}, {"3 Redis servers", redis}, {"etcd", []string{etcd}}, {"Consul", []string{consul}}} {
+	}{{"file store", []string{"file:" + filepath.Join(dir, "locks")}}, {"1 Redis server", []string{"redis://" + testserver.Redis(b, testserver.RedisConfig("appendonly no")).Addr}}, {"3 Redis servers", redis}, {"etcd", []string{etcd}}, {"Consul", []string{consul}}} {
 		env := []string{"QUORUM_STORES=" + strings.Join(c.stores, " ")}
 		init := exec.Command(quorum, "init", "--yes")
 		init.Env = append(os.Environ(), env...)

@@ -73,12 +73,12 @@ func (f *fleet) addServer() {
 	var addr, dsn string
 	switch f.store {
 	case "redis":
-		node := testserver.Redis(f)
+		node := testserver.Redis(f, testserver.RedisConfig("appendonly no"))
 		client := redis.NewClient(&redis.Options{Addr: node.Addr, ReadTimeout: time.Minute})
 		f.Cleanup(func() { _ = client.Close() })
 		f.nodes, f.redis = append(f.nodes, node), append(f.redis, client)
 		f.counters = append(f.counters, func(c cost) { f.countRedis(client, c) })
-		addr, dsn = node.Addr, "redis://%s?name=s%d"
+		addr, dsn = node.Addr, "redis://%s?name=s%d&allow_volatile=true"
 	case "postgres":
 		node := testserver.Postgres(f, testserver.PostgresConfig("max_connections = 1000"))
 		conn, err := pgx.Connect(f.Context(), node.URL())

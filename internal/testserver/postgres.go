@@ -50,6 +50,9 @@ func PostgresConfig(lines ...string) PostgresOption {
 	return func(o *postgresOptions) { o.config = append(o.config, lines...) }
 }
 
+// PostgresDurable turns fsync on, without which clients reject lock values and Once.
+func PostgresDurable() PostgresOption { return PostgresConfig("fsync = on") }
+
 // PostgresEnv adds environment variables in the form "NAME=value".
 func PostgresEnv(vars ...string) PostgresOption {
 	return func(o *postgresOptions) { o.env = append(o.env, vars...) }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -40,12 +41,20 @@ type redisOptions struct {
 	mutual   bool
 }
 
+// discardsAOF reports whether the node writes an append-only file that is deleted before each start.
+// Clients then accept it for lock values, although it loses its data like a server whose disk is replaced.
+func (o *redisOptions) discardsAOF() bool {
+	return !o.sentinel && !slices.ContainsFunc(o.config, func(line string) bool {
+		return strings.HasPrefix(line, "appendonly ") || strings.HasPrefix(line, "save ")
+	})
+}
+
 // RedisOption is an option for [Redis].
 type RedisOption func(*redisOptions)
 
 // RedisConfig adds lines of redis.conf, such as "appendonly yes", "appendfsync
-// always", "requirepass secret" or "maxmemory 2mb". By default a node keeps
-// nothing on disk.
+// always", "requirepass secret" or "maxmemory 2mb". Unless the lines
+// set appendonly or save, a node restarts empty; see [redisOptions.discardsAOF].
 func RedisConfig(lines ...string) RedisOption {
 	return func(o *redisOptions) { o.config = append(o.config, lines...) }
 }
@@ -95,6 +104,13 @@ func Redis(t testing.TB, options ...RedisOption) *RedisNode {
 	n.process = process{
 		t: t, name: "redis-server", log: filepath.Join(n.dir, "redis.log"),
 		command: func() *exec.Cmd {
+			if n.options.discardsAOF() {
+				for _, name := range []string{"appendonlydir", "appendonly.aof"} { // the latter before Redis 7
+					if err := os.RemoveAll(filepath.Join(n.dir, "data", name)); err != nil {
+						t.Errorf("discard the append-only file: %v", err)
+					}
+				}
+			}
 			cmd := exec.Command(program, conf)
 			if n.options.sentinel {
 				cmd.Args = append(cmd.Args, "--sentinel")
@@ -196,7 +212,10 @@ func (n *RedisNode) reset() {
 		"logfile " + strconv.Quote(n.log),
 	}
 	if !n.options.sentinel {
-		lines = append(lines, `save ""`, "appendonly no")
+		lines = append(lines, `save ""`)
+		if n.options.discardsAOF() {
+			lines = append(lines, "appendonly yes", "appendfsync no")
+		}
 		if RedisMajor(n.t) >= 7 { // earlier versions always allow DEBUG
 			lines = append(lines, "enable-debug-command local")
 		}

@@ -19,7 +19,7 @@ import (
 func TestMutualTLS(t *testing.T) {
 	t.Parallel()
 	c := testserver.NewCertificates(t)
-	node := testserver.Postgres(t, testserver.PostgresMutualTLS(c))
+	node := testserver.Postgres(t, testserver.PostgresMutualTLS(c), testserver.PostgresDurable())
 	admin := pool(t, "postgres://postgres@"+node.Addr+"/postgres?sslmode=require&sslcert="+c.Admin.Cert+"&sslkey="+c.Admin.Key)
 	run(t, admin, "create role client login")
 	run(t, admin, "grant create on database postgres to client")

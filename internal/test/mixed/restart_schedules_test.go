@@ -33,7 +33,7 @@ type restart struct {
 }
 
 func restartableRedis(t *testing.T) restartable {
-	node := testserver.Redis(t)
+	node := testserver.Redis(t, testserver.RedisConfig("appendonly no"))
 	command := func(name string) error {
 		client := redis.NewClient(&redis.Options{Addr: node.Addr, ReadTimeout: time.Minute})
 		return errors.Join(client.Do(t.Context(), name).Err(), client.Close())

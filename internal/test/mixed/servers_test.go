@@ -134,7 +134,7 @@ func consulServer(t *testing.T) server {
 }
 
 func postgresServer(t *testing.T) server {
-	node := testserver.Postgres(t)
+	node := testserver.Postgres(t, testserver.PostgresDurable())
 	return server{
 		kind: "postgres",
 		dsn:  func(name, namespace string) string { return node.URL() + "&name=" + name + "&schema=" + namespace },

@@ -196,7 +196,7 @@ func returns(file *ast.File) bool {
 func withServers(t *testing.T, code string) string {
 	t.Helper()
 	if dsn := "postgres://app@pg-a:5432/locks"; strings.Contains(code, dsn) {
-		code = strings.ReplaceAll(code, dsn, testserver.Postgres(t).URL())
+		code = strings.ReplaceAll(code, dsn, testserver.Postgres(t, testserver.PostgresDurable()).URL())
 	}
 	if strings.Contains(code, "consul-a:8500") {
 		code = strings.ReplaceAll(code, "consul-a:8500", testserver.Consul(t).Addr)

@@ -24,7 +24,7 @@ func TestCronJobsRunExactlyOnceDuringOperations(t *testing.T) {
 	t.Parallel()
 	var servers []*testserver.RedisNode
 	for range 8 {
-		servers = append(servers, testserver.Redis(t))
+		servers = append(servers, testserver.Redis(t, testserver.RedisConfig("appendonly yes")))
 	}
 	dir := t.TempDir()
 	f := &fleet{t: t, command: filepath.Join(dir, "quorum"), runs: filepath.Join(dir, "runs"), stores: servers[:3]}
