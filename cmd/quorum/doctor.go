@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,7 +27,8 @@ func newDoctor() *cobra.Command {
 		Short: "Diagnose server settings, latency and clock drift",
 		Long: `Examine the stores for two seconds and report problems, most severe first: stores that
 cannot vote or reject writes, unsafe server settings, high latency, clock drift relative to
-this machine, and missing permissions to read, write or list locks.
+this machine, and missing permissions to read, write or list locks. It also says whether
+--once jobs can be recorded, which does not affect the exit code if the stores only lack persistence.
 
 A finding about latency or clocks is reported only if a second examination has one too.
 Writes are tested with a reserved key, and only in stores that are already in use.
@@ -149,6 +151,7 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 	expired := view.Expired(limited)
 	findings = []finding{votingFinding(last)}
 	findings = append(findings, lossFindings(last)...)
+	findings = append(findings, durabilityFindings(last)...)
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
 	}
@@ -183,6 +186,19 @@ func lossFindings(status *quorum.Status) []finding {
 	default:
 		return []finding{{severity: warning, text: text}}
 	}
+}
+
+// durabilityFindings says whether jobs can be recorded. A deployment that uses only locks needs no persistence, so
+// that does not affect the exit code.
+func durabilityFindings(status *quorum.Status) []finding {
+	switch {
+	case status.VolatileErr != nil:
+		cause := strings.TrimPrefix(status.VolatileErr.Error(), quorum.ErrUnsupported.Error()+": ")
+		return []finding{hintFinding("", "plain locks need no persistence, but --once jobs and lock values are rejected, because "+view.Printable(cause))}
+	case status.Durable && status.Spare >= 0:
+		return []finding{{severity: healthy, text: "--once jobs and lock values can be recorded"}}
+	}
+	return nil
 }
 
 // setupHinter is a store that suggests optional improvements to its setup.

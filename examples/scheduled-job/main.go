@@ -3,7 +3,7 @@
 //
 // Start and initialize the servers once, and run it from the examples directory:
 //
-//	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --save "" --daemonize yes; done
+//	for port in 7001 7002 7003; do redis-server --bind 127.0.0.1 --port $port --dir "$(mktemp -d)" --appendonly yes --daemonize yes; done
 //	export QUORUM_STORES="redis://127.0.0.1:7001?name=a redis://127.0.0.1:7002?name=b redis://127.0.0.1:7003?name=c"
 //	quorum init --yes
 //	go run ./scheduled-job

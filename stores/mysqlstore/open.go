@@ -28,6 +28,7 @@ import (
 //   - cacert: a PEM file with the CA to trust instead of the system roots; implies tls=true
 //   - cert, key: PEM files with a client certificate and its key; they imply tls=true
 //   - socket: the path of a Unix socket, in place of the host
+//   - allow_volatile: see [AllowVolatile]
 //   - connection_limit: the most connections to open, if that is fewer than 16
 //
 // The DSNs of go-sql-driver, JDBC and common frameworks also work; see docs/stores/mysql.md.
@@ -69,6 +70,10 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	options, err := volatileOptions(dsn.Query())
+	if err != nil {
+		return nil, err
+	}
 	connector, err := mysql.NewConnector(config)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
@@ -79,7 +84,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	db.SetMaxIdleConns(limit)
 	db.SetConnMaxLifetime(connectionLifetime)
 	t := &table{pool: newPool(db, true, limit)}
-	s, err := newStore(query.Get("name"), t, []Option{Table(cmp.Or(query.Get("table"), defaultTable))})
+	s, err := newStore(query.Get("name"), t, append(options, Table(cmp.Or(query.Get("table"), defaultTable))))
 	if err != nil {
 		_ = db.Close() // it has no connections yet
 		return nil, err

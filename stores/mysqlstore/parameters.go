@@ -178,7 +178,7 @@ func checkNames(dsn *url.URL) error {
 			rest[key] = values
 		}
 	}
-	return kvstore.CheckParameters(&url.URL{Scheme: dsn.Scheme, RawQuery: rest.Encode()}, "table", "tls", "cacert", "cert", "key", "socket")
+	return kvstore.CheckParameters(&url.URL{Scheme: dsn.Scheme, RawQuery: rest.Encode()}, "table", "tls", "cacert", "cert", "key", "socket", "allow_volatile")
 }
 
 // switchedMode returns the mode that tlsSwitches select, if any.

@@ -93,7 +93,7 @@ func (t *table) parseStatus(row []string) (kvstore.Status, error) {
 	case binlog && syncBinlog != "1" && flush != "3": // crash recovery rolls back what the binary log lacks
 		t.unflushed.Store(new("sync_binlog is " + syncBinlog))
 	default:
-		t.unflushed.Store(nil)
+		t.unflushed.Store(new(""))
 	}
 	// A restart starts a new epoch too. A replica may have granted locks in the meantime, which nothing
 	// in this server's data would show. InnoDB also lets a client read a commit just before it is flushed.

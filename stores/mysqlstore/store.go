@@ -15,7 +15,8 @@ import (
 // closes a *sql.DB that the caller supplied.
 type Store struct {
 	*kvstore.Store
-	table *table
+	table         *table
+	allowVolatile bool // see AllowVolatile
 }
 
 // New returns a store in the current database of db, which must use github.com/go-sql-driver/mysql.

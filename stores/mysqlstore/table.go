@@ -24,7 +24,7 @@ type table struct {
 	sequential atomic.Bool               // db accepts only one statement per round trip
 	inspected  atomic.Pointer[time.Time] // when the last inspection began or passed; nil if it rejected the server
 	identity   atomic.Pointer[string]    // the server and its start time, according to the last inspection
-	unflushed  atomic.Pointer[string]    // the setting with which a crash can lose commits, or nil
+	unflushed  atomic.Pointer[string]    // the setting with which a crash can lose commits, or ""; nil before the first read
 }
 
 const pageSize = 100
@@ -116,7 +116,7 @@ func (t *table) Advice() (advice []string) {
 	if t.sequential.Load() {
 		advice = append(advice, "each request takes up to eight round trips instead of one; set multiStatements=true on the *sql.DB, or open the store from a DSN")
 	}
-	if setting := t.unflushed.Load(); setting != nil {
+	if setting := t.unflushed.Load(); setting != nil && *setting != "" {
 		advice = append(advice, *setting+", so a crash can lose recent writes; the quarantine after a restart keeps locks safe, "+
 			"but lock values and the records of completed jobs can be lost; set it to 1")
 	}

@@ -32,6 +32,7 @@ import (
 //
 //   - name: the store's name, which all clients must share; see [New]
 //   - schema: see [Schema]
+//   - allow_volatile: see [AllowVolatile]
 //   - listen: another host:port for notifications; see [ListenOn]
 //
 // Other libpq parameters are ignored where that is harmless, and rejected otherwise. With
@@ -73,6 +74,15 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	var options []Option
 	if query.Has("schema") {
 		options = append(options, Schema(query.Get("schema")))
+	}
+	if query.Has("allow_volatile") {
+		on, err := strconv.ParseBool(query.Get("allow_volatile"))
+		if err != nil {
+			return nil, fmt.Errorf("%w: allow_volatile must be true or false", quorum.ErrInvalidOption)
+		}
+		if on {
+			options = append(options, AllowVolatile())
+		}
 	}
 	source := credentials.Register(ctx, dsn, credentialFields)
 	config, err := poolConfig(source)
@@ -163,7 +173,7 @@ func listenOnDSN(source *credentials.Source) Option {
 // parseConfig parses a DSN, and reads the files that it names.
 func parseConfig(dsn url.URL) (*pgxpool.Config, error) {
 	query := dsn.Query()
-	for _, own := range []string{"name", "schema", "listen"} {
+	for _, own := range []string{"name", "schema", "listen", "allow_volatile"} {
 		query.Del(own)
 	}
 	if dsn.Host == "" && query.Get("host") == "" {

@@ -280,7 +280,7 @@ func counted(t *testing.T, schema string) (*pgstore.Store, func(call func()) int
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Close)
-	s := store(t, p, pgstore.Schema(schema))
+	s := store(t, p, pgstore.Schema(schema), pgstore.AllowVolatile())
 	mustAcquire(t, s, newRequest("warm", owner()))
 	return s, func(call func()) int32 {
 		before := writes.Load()

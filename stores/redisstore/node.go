@@ -17,6 +17,8 @@ type node struct {
 	loading  chan struct{}             // a lock for scripts that callers can stop waiting for
 	scripts  map[setID]*scriptSet
 	warmed   bool // see warmUp; guarded by loading
+
+	persistence atomic.Pointer[persistence] // nil before the first request for a value
 }
 
 func (s *Store) newNode(client redis.UniversalClient) *node {

@@ -34,8 +34,8 @@ import (
 //
 //   - name: the name of the store. It defaults to the scheme and the host or socket, followed
 //     by the master name, and by the database and the prefix unless they are 0 and "quorum".
-//   - prefix, durable, never_full, no_fast_handover, vote_after_restart: see [Prefix], [Durable],
-//     [NeverFull], [NoFastHandover] and [VoteAfterRestart].
+//   - prefix, allow_volatile, durable, never_full, no_fast_handover, vote_after_restart: see [Prefix],
+//     [AllowVolatile], [Durable], [NeverFull], [NoFastHandover] and [VoteAfterRestart].
 //   - password_file: a file that contains the password. It is read for every new connection,
 //     so the password can be rotated while a lock is held.
 //   - cacert, cert, key: PEM files with the certificate authorities to trust instead of the
@@ -282,7 +282,10 @@ func takeOptions(query url.Values) (options []Option, err error) {
 	for _, flag := range []struct {
 		name   string
 		option func() Option
-	}{{"durable", Durable}, {"never_full", NeverFull}, {"no_fast_handover", NoFastHandover}, {"vote_after_restart", VoteAfterRestart}} {
+	}{
+		{"allow_volatile", AllowVolatile}, {"durable", Durable}, {"never_full", NeverFull},
+		{"no_fast_handover", NoFastHandover}, {"vote_after_restart", VoteAfterRestart},
+	} {
 		if !query.Has(flag.name) {
 			continue
 		}

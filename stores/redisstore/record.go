@@ -75,7 +75,11 @@ func (s *Store) evalRecordsOnce(
 			cmds[k] = redis.NewCmd(ctx, append([]any{"evalsha", scripts.sha[v], "1", ps[i].record}, args(i)...)...)
 		}
 		limited, cancel := request.Bound(ctx, r.Limit)
-		n.batcher.sendNow(limited, cmds)
+		if v == value {
+			n.sendWithPersistence(limited, cmds)
+		} else {
+			n.batcher.sendNow(limited, cmds)
+		}
 		cancel()
 		for k, i := range indices {
 			err := replyError(cmds[k])

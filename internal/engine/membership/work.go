@@ -119,6 +119,7 @@ func (c *change) retire(ctx context.Context, w work) {
 func (c *change) replicas(w work) *replica.Set {
 	all := c.Replicas
 	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
+	set.CheckDurable = all.CheckDurable
 	set.WriteQuorum = func(ctx context.Context) replica.Quorum {
 		responses := c.Stores.read(ctx, w.usable, func([]core.SetsResponse) bool { return false })
 		return WriteQuorum(c.From, c.To, c.Joint.Set, responses)

@@ -21,11 +21,15 @@ func (w *Worker) Inspect(ctx context.Context, stores []int, wait time.Duration) 
 	n := len(w.set.Stores)
 	r := Report{Errs: make([]error, n), Restoring: make([]bool, n)}
 	incomplete := r.probe(ctx, w.set.Stores, stores)
-	if len(incomplete) == 0 || n == 1 { // a single store has nothing to wait for
+	if len(incomplete) == 0 {
 		return r
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	// A single store has nothing to wait for. Its recovery only reports that the values it has may be stale.
+	if n == 1 && w.set.listsNone(limited, w.set.survey(limited), isUserKey) {
+		return r
+	}
 	err := w.Restore(limited)
 	restoring := limited.Err() != nil
 	switch {

@@ -40,6 +40,11 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	targets := v.filter(func(i int) bool { return member(i) && v.voting(i) })
 	keys := s.listKeys(ctx, v)
 	hasValues := slices.ContainsFunc(keys, isUserKey)
+	if hasValues {
+		if err := s.CheckDurable(to); err != nil { // the survey has queried the stores
+			return err
+		}
+	}
 	check := func() error {
 		switch {
 		case !s.covers(from, v.complete):
