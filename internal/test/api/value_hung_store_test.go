@@ -1,0 +1,46 @@
+package api_test
+
+import (
+	"testing"
+	"time"
+)
+
+// wantPrompt fails if f waits for a timeout. The stores that work respond without delay in virtual time.
+func wantPrompt(t *testing.T, what string, f func() error) {
+	t.Helper()
+	began := time.Now()
+	if err := f(); err != nil {
+		t.Errorf("%s: %v", what, err)
+	}
+	within(t, what, time.Since(began), 0, 50*time.Millisecond)
+}
+
+func TestDeletionDoesNotWaitForAHungStore(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		lease := must(t, b.locker(), "k")
+		b.hang(2)
+		for range 2 {
+			wantPrompt(t, "a write", func() error { return lease.SetValue(t.Context(), "row 1200") })
+			wantPrompt(t, "a deletion", func() error { return lease.SetValue(t.Context(), "") })
+		}
+	})
+}
+
+func TestWriteWithAVolatileMinorityDoesNotWaitForAHungStore(t *testing.T) {
+	inVolatileBubble(t, "vdd", func(t *testing.T, b volatileBed) {
+		b.hang(2)
+		lease := must(t, b.client(0, 1, 2), "k")
+		for range 3 {
+			wantPrompt(t, "a write", func() error { return lease.SetValue(t.Context(), "row 1200") })
+		}
+	})
+}
+
+func TestReadOfAnExpiringValueDoesNotWaitForAHungStore(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, b *bed) {
+		b.storeExpiring("k", "row 1200", 30*24*time.Hour, 0, 1, 2)
+		b.hang(2)
+		l := b.locker()
+		wantPrompt(t, "a read", func() error { _, err := l.Value(t.Context(), "k"); return err })
+	})
+}
