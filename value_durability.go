@@ -80,9 +80,15 @@ func (b *backend) checkDurable(ctx context.Context) error {
 		_, err := replica.Probe(ctx, replica.NewStore(s, request, 0))
 		return err == nil, err
 	}
+	repeated := b.durabilityProbed.Swap(true)
 	fanout.Enough(ctx, &b.locker.stragglers, request.Limit, b.servers, probe, func(replies []fanout.Reply[bool]) bool {
 		confirmedVolatile := func(i int) bool { return replies[i].Value && !b.isDurable(i) }
-		return b.everyQuorumIsDurable() || b.set.shape.IsQuorum(confirmedVolatile)
+		responded, hasDurable := func(i int) bool { return replies[i].Value }, false
+		for i := range replies {
+			hasDurable = hasDurable || (responded(i) && b.isDurable(i))
+		}
+		canWrite := repeated && hasDurable && b.set.shape.IsQuorum(responded) // a hung store delays only the first write
+		return canWrite || b.everyQuorumIsDurable() || b.set.shape.IsQuorum(confirmedVolatile)
 	})
 	return b.volatileError(b.set.shape.IsQuorum)
 }

@@ -28,7 +28,7 @@ func UpdateRoster[Page any](ctx context.Context, s Store, edit func(*Page)) (pag
 		if string(text) == string(before) {
 			break
 		}
-		put := Keep(register.Value{Text: string(text)})
+		put := keep(register.Value{Text: string(text)})
 		if a, err = s.Swap(ctx, RosterKey, a.Value, put); a.Value == put {
 			break
 		}

@@ -1,6 +1,7 @@
 package ticks
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -39,23 +40,28 @@ func (e Evicted) parse() (oldest string, ranges []nameRange) {
 	return lines[0], ranges
 }
 
-// BeforeAdd returns e extended by the ordered ticks that h.Add(tick) evicts. h must not contain tick.
+// BeforeAdd returns e extended by the ordered ticks that h.Add(tick) evicts, as far as it has room for their
+// series. h must not contain tick.
 //
 // If h is full and lacks the oldest tick that e knows of, ticks were evicted without a summary.
 // Their names are lost, so they are assumed to precede the oldest tick of h in its series.
 func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 	oldest, ranges := e.parse()
-	if h.Full() && !h.Has(oldest) {
-		ranges = append(ranges, unrecorded(h.List(), parseName(oldest)))
-	}
-	ordered, _ := h.Evicts(tick)
-	for _, text := range ordered {
-		ranges = append(ranges, nameRange{parseName(text), parseName(text), true})
-	}
 	retained := h.Add(tick).List()
+	if h.Full() && !h.Has(oldest) {
+		ranges, _ = compact(append(ranges, unrecorded(h.List(), parseName(oldest))), retained)
+	}
+	for _, text := range h.evicts(tick) {
+		if direction(append([]string{tick}, h.List()...), text) == 0 {
+			continue
+		}
+		if extended, exact := compact(append(slices.Clone(ranges), nameRange{parseName(text), parseName(text), true}), retained); exact {
+			ranges = extended
+		}
+	}
 	lines := []string{retained[len(retained)-1]}
 	var marks []byte
-	for i, r := range compact(ranges, retained) {
+	for i, r := range ranges {
 		lines, marks = append(lines, r.first.text, r.last.text), append(marks, unknownMark)
 		if r.ordered {
 			marks[i] = orderedMark
@@ -65,6 +71,15 @@ func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 		lines = append(lines, string(marks))
 	}
 	return Evicted(strings.Join(lines, "\n"))
+}
+
+// NeedReceipts returns the ticks that h.Add(tick) evicts and e does not record. e is the result of BeforeAdd.
+func (e Evicted) NeedReceipts(h History, tick string) []string {
+	_, ranges := e.parse()
+	return slices.DeleteFunc(h.evicts(tick), func(text string) bool {
+		n := parseName(text)
+		return slices.ContainsFunc(ranges, func(r nameRange) bool { return r.ordered && r.contains(n) && r.within(n) })
+	})
 }
 
 // unrecorded returns the range from since to the oldest tick of a history. If since is empty or
@@ -86,8 +101,14 @@ func unrecorded(recentFirst []string, since name) nameRange {
 // compact sorts ranges and merges them until at most maxRanges remain. It closes the gaps with
 // the fewest retained ticks, preferably within a series. New ticks appear next to recent ones, so
 // they stay outside the ranges even if the job once ran for a date far in the future.
-func compact(ranges []nameRange, retained []string) []nameRange {
-	slices.SortFunc(ranges, func(a, b nameRange) int { return a.first.compare(b.first) })
+//
+// exact is false if it had to merge two series, or to cover a retained tick of the series.
+func compact(ranges []nameRange, retained []string) (_ []nameRange, exact bool) {
+	slices.SortFunc(ranges, func(a, b nameRange) int {
+		first, _ := locate(a.first.text)
+		second, _ := locate(b.first.text)
+		return cmp.Or(strings.Compare(first.prefix, second.prefix), strings.Compare(first.suffix, second.suffix), a.first.compare(b.first))
+	})
 	sorted := make([]name, len(retained))
 	for i, tick := range retained {
 		sorted[i] = parseName(tick)
@@ -97,32 +118,34 @@ func compact(ranges []nameRange, retained []string) []nameRange {
 		i, _ := slices.BinarySearchFunc(sorted, n, name.compare)
 		return i
 	}
-	for len(ranges) > maxRanges {
+	for exact = true; len(ranges) > maxRanges; {
 		best, lowest := 0, math.MaxInt
 		for i := range len(ranges) - 1 {
 			from, to := ranges[i].last, ranges[i+1].first
-			cost := 2 * (rank(to) - rank(from))
-			if !sameSeries(from, to) {
-				cost++
+			cost := len(retained) + 1
+			if ranges[i].within(to) && ranges[i+1].within(to) {
+				gap := sorted[min(rank(from), rank(to)):rank(to)]
+				cost = len(slices.DeleteFunc(slices.Clone(gap), func(n name) bool { return !sameSeries(n, to) }))
 			}
 			if cost < lowest {
 				best, lowest = i, cost
 			}
 		}
+		exact = exact && lowest == 0
 		ranges[best] = ranges[best].merge(ranges[best+1])
 		ranges = slices.Delete(ranges, best+1, best+2)
 	}
-	return ranges
+	return ranges, exact
 }
 
-// merge returns the range that covers r and next, which must not start before r.
+// merge returns the range that covers r and next.
 func (r nameRange) merge(next nameRange) nameRange {
 	oneSeries := r.within(r.first) && next.within(r.first)
-	r.ordered = oneSeries && (r.ordered || next.ordered)
-	if next.last.compare(r.last) > 0 {
-		r.last = next.last
+	return nameRange{
+		first:   slices.MinFunc([]name{r.first, next.first}, name.compare),
+		last:    slices.MaxFunc([]name{r.last, next.last}, name.compare),
+		ordered: oneSeries && (r.ordered || next.ordered),
 	}
-	return r
 }
 
 // Class says what is known about a tick that is not in the history and has no receipt.

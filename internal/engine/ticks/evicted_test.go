@@ -19,11 +19,10 @@ type job struct {
 
 // check does what Once does before it runs a tick.
 func (j *job) check(tick string) Class {
-	_, unordered := j.history.Evicts(tick)
-	j.receipts = append(j.receipts, unordered...)
 	if j.history.Add(tick).Full() {
 		j.evicted = j.evicted.BeforeAdd(j.history, tick)
 	}
+	j.receipts = append(j.receipts, j.evicted.NeedReceipts(j.history, tick)...)
 	return j.evicted.Classify(j.history, tick)
 }
 

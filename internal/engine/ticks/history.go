@@ -44,18 +44,8 @@ func (h History) Add(tick string) History {
 	return History(text)
 }
 
-// Evicts returns the ticks that h.Add(tick) evicts, divided by whether their series is ordered. h must not contain tick.
-func (h History) Evicts(tick string) (ordered, unordered []string) {
-	all := append([]string{tick}, h.List()...)
-	for _, evicted := range all[len(h.Add(tick).List()):] {
-		if direction(all, evicted) != 0 {
-			ordered = append(ordered, evicted)
-		} else {
-			unordered = append(unordered, evicted)
-		}
-	}
-	return ordered, unordered
-}
+// evicts returns the ticks that h.Add(tick) evicts. h must not contain tick.
+func (h History) evicts(tick string) []string { return h.List()[len(h.Add(tick).List())-1:] }
 
 // Without returns h without tick.
 func (h History) Without(tick string) History {

@@ -3,8 +3,10 @@ package ticks
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // series is what the ticks of a schedule have in common: everything but their counter. It is zero for a
@@ -54,12 +56,24 @@ func sameSeries(a, b name) bool {
 	return first == second
 }
 
+// endsWithYear reports whether a counter can be a date such as 31122026. Such dates mostly ascend, but return to
+// earlier numbers every month or year.
+func endsWithYear(counter string) bool {
+	return slices.ContainsFunc([]string{"02012006", "01022006", "020106", "010206"}, func(layout string) bool {
+		date, err := time.Parse(layout, counter)
+		return err == nil && date.Year() >= 2000 && date.Year() < 2100
+	})
+}
+
 // direction returns 1 or -1 if the series of tick completed in ascending or descending order, and
 // otherwise 0. It tolerates one step in five against the order, as caused by retries, and requires
 // enough steps that random names do not qualify by chance.
 func direction(recentFirst []string, tick string) int {
 	const minSteps = 30
 	want, _ := locate(tick)
+	if endsWithYear(tick[len(want.prefix) : len(tick)-len(want.suffix)]) {
+		return 0
+	}
 	later, steps, balance := "", 0, 0
 	for _, other := range recentFirst {
 		if !strings.HasPrefix(other, want.prefix) || !strings.HasSuffix(other, want.suffix) {

@@ -14,7 +14,7 @@ func SummaryName(job string) string { return "evicted-" + digest(job) }
 func StartName(job string) string { return "latest-" + digest(job) }
 
 // ReceiptName returns the name of a tick's receipt: a value that is [Completed] if the tick has completed. It is
-// written when a tick that belongs to no ordered series is evicted from the history.
+// written when a tick is evicted from the history and [Evicted] does not record it.
 func ReceiptName(job, tick string) string { return "tick-" + digest(job+"\n"+tick) }
 
 // Completed is the text of a receipt.

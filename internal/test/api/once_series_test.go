@@ -71,8 +71,7 @@ func TestNewTickOfADailyJobRuns(t *testing.T) {
 func TestPeriodicJobKeepsABoundedNumberOfEntries(t *testing.T) {
 	for name, tick := range map[string]func(int) string{
 		"RFC 3339":        timeTicks(time.RFC3339, time.Minute),
-		"output of date":  timeTicks(time.UnixDate, time.Minute),
-		"day-first dates": timeTicks("02.01.2006", 24*time.Hour),
+		"Kubernetes Jobs": func(i int) string { return fmt.Sprint("invoices-", 29123456+i) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, b *bed) {

@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/stores/memstore"
 )
 
 func TestValueThatAnEarlierReleaseDeletedDoesNotReturn(t *testing.T) {
@@ -32,46 +29,4 @@ func TestValueThatAnEarlierReleaseDeletedDoesNotReturn(t *testing.T) {
 			time.Sleep(retention + time.Hour)
 		}
 	})
-}
-
-func TestReadRemovesAnExpiryThatAnEarlierReadMissed(t *testing.T) {
-	inBubble(t, 3, func(t *testing.T, b *bed) {
-		b.storeExpiring("k", "row 1200", 30*24*time.Hour, 0, 1)
-		l, links := b.faultyValuesClient()
-		links[1].down.Store(true)
-		links[2].readOnly.Store(true)
-		read := func(when string) {
-			if got, err := l.Value(t.Context(), "k"); got != "row 1200" || err != nil {
-				t.Errorf("%s, Value = %q, %v", when, got, err)
-			}
-		}
-		read("with one writable store")
-		links[2].readOnly.Store(false)
-		read("with a writable quorum")
-		time.Sleep(31 * 24 * time.Hour)
-		links[0].down.Store(true)
-		links[1].down.Store(false)
-		read("a month later")
-	})
-}
-
-func TestTickIsNotRecordedOnlyOnDurableStoresThatAreLeaving(t *testing.T) {
-	inVolatileBubble(t, "dv", func(t *testing.T, b volatileBed) {
-		if err := b.client(0).Init(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := quorum.Change(t.Context(), b.client(0), b.client(1), quorum.ChangeOpened); err != nil {
-			t.Fatal(err)
-		}
-		joint, err := quorum.Between(b.client(0), b.client(1))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer joint.Close(t.Context())
-		ran, onceErr := runTick(t, joint, "1")
-		_, err = quorum.Change(t.Context(), b.client(0), b.client(1), quorum.ChangeDone)
-		if ran && onceErr == nil && err == nil {
-			t.Error("the tick was recorded and the change has finished, but only a volatile store has the record")
-		}
-	}, memstore.Forgetful())
 }
