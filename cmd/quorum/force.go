@@ -69,11 +69,11 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 		return err
 	}
 	name, holders := view.Printable(key), heldBy(status)
-	if used, _ := s.slots(ctx, key); used.Held > 0 {
+	if _, count := s.firstSlot(ctx, key); count > 0 {
 		if status.Verdict == quorum.VerdictFree {
-			return exit.Usagef("nothing was released, because %s", slotAdvice(name, used))
+			return exit.Usagef("nothing was released, because %s", slotAdvice(name, count))
 		}
-		message(stderr, "%s", slotAdvice(name, used)) // the name is also in use as a lock
+		message(stderr, "%s", slotAdvice(name, count)) // the name is also in use as a lock
 	}
 	votes := holderVotes(status)
 	if !f.yes && status.Verdict == quorum.VerdictFree {
@@ -111,13 +111,9 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 }
 
 // slotAdvice explains how to free a slot of the semaphore name.
-func slotAdvice(name string, used slots) string {
-	example := 1
-	if len(used.Holders) > 0 {
-		example = used.Holders[0].Slot
-	}
+func slotAdvice(name string, count int) string {
 	return fmt.Sprintf("%s has %d slots, which must be released individually; run quorum status %s to see their holders, "+
-		"and then specify a slot, as in quorum force %s", name, used.Count, quote(name), quote(slotLockKey(name, example)))
+		"and then specify a slot, as in quorum force %s", name, count, quote(name), quote(slotLockKey(name, 1)))
 }
 
 func reportAlreadyFree(stdout io.Writer, name string) error {

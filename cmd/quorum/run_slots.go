@@ -19,7 +19,7 @@ func (r *reporter) explainFailure(err error) error {
 	reason := op.Unwrap()[0] // the errors of the context and the stores follow it
 	return &advisedError{
 		&displayError{op, fmt.Sprintf("cannot lock %q: %v", op.Key, reason)},
-		"allow more time with --wait, or " + slotHoldersAdvice(op.Key),
+		"allow more time with --wait, or " + r.slotHoldersAdvice(op.Key),
 	}
 }
 
@@ -33,14 +33,14 @@ func (r *reporter) slotWaitReason(e quorum.Event) string {
 	if e.Label != "" {
 		reason += heldBy + view.Label(e.Label)
 	}
-	return reason + waitDetails(e) + "; " + slotHoldersAdvice(e.Key)
+	return reason + waitDetails(e) + "; " + r.slotHoldersAdvice(e.Key)
 }
 
 // slotHoldersAdvice names the command that shows the holder of each slot.
-func slotHoldersAdvice(key string) string {
+func (r *reporter) slotHoldersAdvice(key string) string {
 	argument := quote(key)
 	if strings.HasPrefix(key, "-") {
 		argument = "-- " + argument
 	}
-	return "run quorum status " + argument + " to see the holders"
+	return fmt.Sprintf("run quorum status --slots %d %s to see the holders", r.slots, argument)
 }

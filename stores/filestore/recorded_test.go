@@ -95,13 +95,10 @@ func TestRecordedLeaseResumes(t *testing.T) {
 func TestRecordedSemaphoreStaysFull(t *testing.T) {
 	eachRecording(t, "locker-leases", func(t *testing.T, _ recorded.Recording, s *Store) {
 		locks := recordedLocker(t, s, 10*time.Minute)
-		for _, n := range []int{2, 3} { // the recorded holders use two slots, which a client with more must notice
-			slots, err := locks.Slots("pool", n)
-			if err == nil {
-				_, err = slots.TryAcquire(t.Context())
-			}
-			if !errors.Is(err, quorum.ErrHeld) && !errors.Is(err, quorum.ErrMismatch) {
-				t.Errorf("TryAcquire with %d slots = %v, want a rejection", n, err)
+		for n, want := range map[int]error{2: quorum.ErrHeld, 3: nil} { // the recorded holders use two slots
+			slots, _ := locks.Slots("pool", n) // the arguments are valid
+			if slot, err := slots.TryAcquire(t.Context()); !errors.Is(err, want) || (err == nil && slot.Number() != 3) {
+				t.Errorf("TryAcquire with %d slots = %v, want %v and no recorded slot", n, err, want)
 			}
 		}
 	})

@@ -66,7 +66,7 @@ func TestSlotDoesNotReportACrashAsARelease(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := slot.Leases()[1].Previous(); got == quorum.PreviousReleased || (i == 0 && got != quorum.PreviousExpired) {
+			if got := slot.Lease().Previous(); got == quorum.PreviousReleased || (i == 0 && got != quorum.PreviousExpired) {
 				t.Errorf("Previous of holder %d = %v", i+1, got)
 			}
 		}

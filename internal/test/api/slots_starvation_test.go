@@ -31,7 +31,7 @@ func (f *fleet) awaitBusySlot(l *quorum.Locker, hold time.Duration) {
 	others.Wait()
 }
 
-// Such a client never takes the turnstile, and joins the back of a slot's queue about once a second.
+// The allowance is half of the turnstile's TTL.
 func TestSlotWaiterWithALargeDriftAllowanceDoesNotStarve(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		l, _ := storetest.NewProcess(t, f.servers, quorum.Drift(0.01, time.Second))
@@ -39,7 +39,7 @@ func TestSlotWaiterWithALargeDriftAllowanceDoesNotStarve(t *testing.T) {
 	})
 }
 
-// After a timeout, a call skips the turnstile, and joins the back of the slots' queues every 20 seconds.
+// After a timeout, a call skips the turnstile, and must keep its place in the slot's queue.
 func TestSlotWaiterWithSlowStoresDoesNotStarve(t *testing.T) {
 	inFleet(t, func(t *testing.T, f *fleet) {
 		const callLimit = 50 * time.Millisecond
@@ -47,4 +47,30 @@ func TestSlotWaiterWithSlowStoresDoesNotStarve(t *testing.T) {
 		setLinks(links, storetest.Always(storetest.Latency(callLimit*7/10), storetest.LateReply(callLimit*7/10)))
 		f.awaitBusySlot(l, 25*time.Second)
 	})
+}
+
+// A turn that nobody announces would leave its slot empty until the waiter's next poll, a second later.
+func TestSlotsStayBusyOnAStoreThatHasQueuesButNoNotifications(t *testing.T) {
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.servers, f.limits = f.servers[:1], func(l *quorum.Limits) { l.Watches, l.Lingers = false, false }
+		if grants, _ := f.keepBacklog(2, 8, 4, time.Millisecond, time.Second); grants < 150 {
+			t.Errorf("%d calls got a slot in a second", grants)
+		}
+	})
+}
+
+func TestNoCallStarvesInABacklog(t *testing.T) {
+	const n, processes, callers, hold, length = 8, 3, 12, 40 * time.Millisecond, 8 * time.Second
+	for name, limits := range map[string]func(*quorum.Limits){
+		"queues":    nil,
+		"no queues": func(l *quorum.Limits) { l.Queues, l.Watches, l.Lingers = false, false, false },
+	} {
+		inFleet(t, func(t *testing.T, f *fleet) {
+			f.servers, f.limits = f.servers[:1], limits
+			f.fill(n - 1)[0].Release(t.Context()) // most slots never become free
+			if _, longest := f.keepBacklog(n, processes, callers/processes, hold, 4*length); longest > 2*length {
+				t.Errorf("%s: a call waited %v", name, longest)
+			}
+		})
+	}
 }
