@@ -48,6 +48,28 @@ func TestManualDeleteKeepsTheQueue(t *testing.T) {
 	}
 }
 
+func TestBatchOfReleasesNotifiesTheWaitersOfEachKey(t *testing.T) {
+	s, _, _ := fresh(t)
+	var releases []pgstore.TestCall
+	wakes, waiters := map[string]<-chan quorum.Wake{}, map[string]quorum.Request{}
+	for _, key := range []string{"a", "b", "c"} {
+		holder := newRequest(key, owner())
+		mustAcquire(t, s, holder)
+		releases = append(releases, pgstore.TestCall{Verb: quorum.VerbRelease, Request: holder})
+		waiters[key] = queued(key)
+		_, err := s.Acquire(t.Context(), waiters[key])
+		wantOutcome(t, err, quorum.OutcomeContended)
+		wakes[key], _ = watch(t, s, key)
+	}
+	s.SendBatch(t.Context(), releases)
+	for key, waiter := range waiters {
+		wantChanged(t, wakes[key], "a batch of releases")
+		if w := <-wakes[key]; w.Kind != quorum.WakeTurn || w.Owner != waiter.Owner.Digest() {
+			t.Errorf("next notification for %s = %+v, want the turn of %s", key, w, waiter.Owner.Digest())
+		}
+	}
+}
+
 // Waiters for other keys are not woken, and an empty queue is removed from its row.
 func TestQueuesAreIndependentPerKey(t *testing.T) {
 	s, schema, p := fresh(t)
