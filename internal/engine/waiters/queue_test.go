@@ -2,6 +2,7 @@ package waiters_test
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,16 +22,18 @@ type waiter struct {
 	admitted          bool
 	admissions        int
 	changes           int
+	visits            int // calls of the methods with which the queue examines it
+	outagesEnded      int
 	onNotify          func()
 }
 
 func (w *waiter) Key() string            { return "k" }
 func (w *waiter) Digest() string         { return w.name }
-func (w *waiter) Shared() bool           { return w.shared }
-func (w *waiter) FailOnOutage() bool     { return w.impatient }
+func (w *waiter) Shared() bool           { w.visits++; return w.shared }
+func (w *waiter) FailOnOutage() bool     { w.visits++; return w.impatient }
 func (w *waiter) Timing() waiters.Timing { return waiters.Timing{TTL: w.ttl} }
 func (w *waiter) Admit(time.Duration)    { w.admitted = true; w.admissions++ }
-func (w *waiter) EndOutage()             {}
+func (w *waiter) EndOutage()             { w.outagesEnded++ }
 func (w *waiter) Notify(_ int, k core.Wake) {
 	if k.Kind == core.WakeChanged {
 		w.changes++
@@ -56,7 +59,10 @@ func TestQueueAdmissionOrder(t *testing.T) {
 		{"ra+ ra? rb+ rc+ ra!", "rb rc"}, // and again when one has won
 		{"a+ a? rb+ rc+ d+ re+ a-", "rb"},
 		{"ra+ ra? rb+ c+ rd+ ra!", "rb"}, // no reader overtakes a writer
-		{"a+ a~ ib+", "a ib"},            // it makes its own attempt in order to fail immediately
+		{"ra+ ra? rb+ c+ rd+ re+ ra! c- rb!", "rd re"},
+		{"ra+ ra? rb+ rc+ rd+ ra! rd? rb!", "rc rd"}, // a rejected reader follows the next one that wins
+		{"a+ b+ c+ c- d+ a- b-", "d"},
+		{"a+ a~ ib+", "a ib"}, // it makes its own attempt in order to fail immediately
 		{"a+ a? ib+", "a"},
 		{"a+ sb+ c+ sd+", "a sb"}, // each pace has a queue
 		{"a+ sb+ c+ sd+ a- sb!", "c sd"},
@@ -79,6 +85,7 @@ func TestQueueAdmissionOrder(t *testing.T) {
 				delete(asking, name)
 				w.admitted = false
 			case '?':
+				w.admitted = false
 				r.RecordFailure(w, core.FailureHeld, waiters.Holder{})
 			case '~':
 				r.RecordFailure(w, core.FailureNoQuorum, waiters.Holder{})
@@ -128,6 +135,69 @@ func TestReadersAreAdmittedOnce(t *testing.T) {
 			t.Errorf("%d readers behind the first were admitted %d times", many-1, admissions)
 		}
 	})
+}
+
+// A queue that is searched or shifted also makes this test take minutes.
+func TestCostPerWaiterDoesNotGrowWithTheQueue(t *testing.T) {
+	const crowd, mostVisits = 100_000, 20
+	for _, row := range []struct {
+		name         string
+		like         waiter
+		failure      core.Failure // of each waiter before it leaves
+		won, reverse bool
+	}{
+		{name: "canceled from the front"},
+		{name: "canceled from the back", reverse: true},
+		{name: "canceled readers", like: waiter{shared: true}},
+		{name: "handover", won: true},
+		{name: "readers enter", like: waiter{shared: true}, won: true},
+		{name: "readers enter after timeouts", like: waiter{shared: true}, failure: core.FailureNoQuorum, won: true, reverse: true},
+		{name: "outage", like: waiter{impatient: true}, failure: core.FailureNoQuorum},
+	} {
+		r, all := waiters.New(nil), make([]*waiter, crowd)
+		for i := range all {
+			all[i] = new(row.like)
+			if r.Enqueue(all[i]); i == 0 {
+				r.RecordFailure(all[i], core.FailureHeld, waiters.Holder{})
+			}
+		}
+		if row.reverse {
+			slices.Reverse(all)
+		}
+		for i, w := range all {
+			if row.failure != core.FailureNone {
+				_, impatient := r.RecordFailure(w, row.failure, waiters.Holder{})
+				for _, o := range impatient {
+					o.Admit(0)
+				}
+			}
+			r.Dequeue(w, row.won)
+			if last := all[crowd-1]; last.visits+last.admissions > mostVisits {
+				t.Fatalf("%s: after %d departures, another waiter was visited more than %d times", row.name, i+1, mostVisits)
+			}
+		}
+		if r.Awaited("k") {
+			t.Errorf("%s: the key still has a waiter", row.name)
+		}
+	}
+}
+
+func TestWinnerEndsTheOutageOnlyForWaitersThatRecordedIt(t *testing.T) {
+	r := waiters.New(nil)
+	var first, second, failed, recovered, left waiter
+	for _, w := range []*waiter{&first, &second, &failed, &recovered, &left} {
+		r.Enqueue(w)
+	}
+	for _, w := range []*waiter{&failed, &recovered, &left} {
+		r.RecordFailure(w, core.FailureNoQuorum, waiters.Holder{})
+	}
+	r.RecordFailure(&recovered, core.FailureHeld, waiters.Holder{})
+	r.Dequeue(&left, false)
+	r.Dequeue(&first, true)
+	r.Dequeue(&second, true)
+	if others := second.outagesEnded + recovered.outagesEnded + left.outagesEnded; failed.outagesEnded != 1 || others != 0 {
+		t.Errorf("the waiter in the outage was notified %d times and the others %d times, want 1 and 0", failed.outagesEnded, others)
+	}
 }
 
 // The cost of a notification must not grow with the number of waiters, and a release must not wake
