@@ -63,9 +63,13 @@ func TestBatchOfReleasesNotifiesTheWaitersOfEachKey(t *testing.T) {
 	}
 	s.SendBatch(t.Context(), releases)
 	for key, waiter := range waiters {
-		wantChanged(t, wakes[key], "a batch of releases")
-		if w := <-wakes[key]; w.Kind != quorum.WakeTurn || w.Owner != waiter.Owner.Digest() {
-			t.Errorf("next notification for %s = %+v, want the turn of %s", key, w, waiter.Owner.Digest())
+		select {
+		case w := <-wakes[key]:
+			if w.Kind != quorum.WakeTurn || w.Owner != waiter.Owner.Digest() {
+				t.Errorf("notification for %s = %+v, want the turn of %s", key, w, waiter.Owner.Digest())
+			}
+		case <-time.After(maxTTL):
+			t.Fatalf("the waiter for %s was not notified", key)
 		}
 	}
 }

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/quorumlock/quorum/internal/batch"
 )
 
 // checksPerTimeout limits how often a stalled call looks for an idle connection.
 const checksPerTimeout = 64
+
+// stallLimit returns how long a call waits for one way to get a connection, so that it has time left for another.
+func stallLimit(timeout time.Duration) time.Duration { return timeout / 4 }
 
 // responsiveConn returns a connection from the pool. If its request stalls, further ones compete with it.
 // The first request continues, because the server may only be slow. It can stall in two ways:
@@ -20,7 +21,7 @@ const checksPerTimeout = 64
 func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, error) {
 	idle, _ := s.db.stats()
 	mayPing, timeout, seen := idle > 0, timeLeft(ctx, limit), s.lastResponse.Load()
-	patience := batch.Stalled(timeout)
+	patience := stallLimit(timeout)
 	if mayPing {
 		// A longer ping leaves too little time for the statement, so a distant server that can serve calls
 		// costs no additional connection.
@@ -52,7 +53,7 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 func (s *Store) requestFreedConns(race *connRace, timeout, left time.Duration, seen int64) {
 	for deadline := uptime() + left; pause(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
 		latest := s.lastResponse.Load()
-		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), batch.Stalled(timeout))
+		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), stallLimit(timeout))
 		if idle, _ := s.db.stats(); idle > 0 && latest != seen && hasTime {
 			seen = latest
 			race.enter(s.db.conn)
