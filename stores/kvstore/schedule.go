@@ -55,12 +55,10 @@ type scheduler struct {
 	peak    int           // the most turns that have run at the same time
 	average time.Duration // of a turn
 	latest  time.Duration // of the turn that ended last
-	shared  time.Time     // when a job last shared its caller's connections
 	drained chan struct{} // set by close, and closed when no turn is running
 
-	backoff    backoff
-	failedDial dialFailure
-	pool       Pool // nil if the driver is not one
+	backoff backoff
+	pool    Pool // nil if the driver is not one
 }
 
 // group identifies jobs that can share a turn. A group has one turn at a time, so that a client's
@@ -213,7 +211,6 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 
 // explain returns the error of a job that got no turn. s.mu must be held.
 func (s *scheduler) explain(j *job) error {
-	dialFailedMeanwhile := !s.failedDial.at.Before(j.ready)
 	switch {
 	case s.drained != nil:
 		return errClosed
@@ -223,8 +220,11 @@ func (s *scheduler) explain(j *job) error {
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):
 		return fmt.Errorf("%w while backing off: %w", context.DeadlineExceeded, s.backoff.cause)
-	case dialFailedMeanwhile:
-		return request.Classify(errors.New("timed out, and a new connection failed: "+s.failedDial.message), context.DeadlineExceeded)
+	}
+	if d, ok := s.pool.(dialReporter); ok {
+		if at, message := d.FailedDial(); !at.Before(j.ready) {
+			return request.Classify(errors.New("timed out, and a new connection failed: "+message), context.DeadlineExceeded)
+		}
 	}
 	return fmt.Errorf("timed out behind this client's other requests, because the server is slow or overloaded; reduce the load or raise CallLimit: %w",
 		context.DeadlineExceeded)
@@ -319,10 +319,7 @@ func (s *scheduler) start(k kind, jobs []*job, now time.Time) {
 	t := &turn{kind: k, jobs: jobs, began: now, waiting: len(jobs)}
 	s.running = append(s.running, t)
 	s.peak = max(s.peak, len(s.running))
-	if jobs[0].caller != nil {
-		s.shared = now
-	}
-	if ctx := s.turnContext(jobs); len(jobs) == 1 {
+	if ctx := jobs[0].ctx; len(jobs) == 1 {
 		t.ctx, t.cancel = context.WithCancel(ctx)
 	} else {
 		t.ctx, t.cancel = sharedContext(ctx, jobs)

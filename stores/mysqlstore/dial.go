@@ -4,15 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"math"
 	"time"
-
-	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
-// New connections can fail or hang while open ones work, as after a password rotation. If [kvstore.MayWait] allows
-// it, a request then leaves its dial, and takes another turn once a connection is idle. A dial in progress continues,
-// so that a pool with slow handshakes still grows.
+// New connections can fail or hang while open ones work, as after a password rotation. A request then leaves its
+// dial, and takes another turn once a connection is idle. A dial in progress continues, so that a pool with slow
+// handshakes still grows.
 
 // idlePoll is the interval at which a request looks for an idle connection, whose return database/sql does not signal.
 const idlePoll = 5 * time.Millisecond
@@ -20,12 +17,18 @@ const idlePoll = 5 * time.Millisecond
 // errDialLeft means that a request has sent nothing, and should try an open connection.
 var errDialLeft = errors.New("the request no longer waits for this connection")
 
-// mayWait is [kvstore.MayWait] for this pool. An application's *sql.DB may keep its connections forever.
-func (p *pool) mayWait(ctx context.Context) bool {
-	if p.owned {
-		return kvstore.MayWait(ctx, connectionLifetime)
+// dialFailure is an attempt to connect that has failed.
+type dialFailure struct {
+	at      time.Time
+	message string
+}
+
+// FailedDial lets kvstore explain the timeouts of requests that queue behind those that wait for a connection.
+func (p *pool) FailedDial() (at time.Time, message string) {
+	if f := p.failedDial.Load(); f != nil {
+		return f.at, f.message
 	}
-	return kvstore.MayWait(ctx, math.MaxInt64)
+	return time.Time{}, ""
 }
 
 // dial returns an idle or new connection, unless the request has left in the meantime.
@@ -43,10 +46,7 @@ func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 // await waits until done is closed or the caller gives up. If it leaves a stalled dial instead, it returns
 // errDialLeft, and the session never sends the request. responses is s.responses at the start of the turn.
 func (s *session) await(done <-chan struct{}, responses uint64) error {
-	var check <-chan time.Time
-	if s.mayWait(s.caller) {
-		check = time.After(patience(s.caller))
-	}
+	check := time.After(patience(s.caller))
 	for {
 		select {
 		case <-done:

@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/mysqlstore"
@@ -32,14 +31,8 @@ func behindProxy(t *testing.T, n *node) (s *mysqlstore.Store, proxy *testserver.
 	return s, proxy, func(clause string) { n.Exec(t, "ALTER USER "+user+" "+clause) }
 }
 
-// useSemaphore sends a request as a semaphore does, after which releases may wait for an open connection.
-func useSemaphore(t *testing.T, s *mysqlstore.Store) {
-	_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), newRequest(newName()))
-}
-
 // acquireInTurn acquires n keys on one connection. It returns a function that releases them concurrently.
 func acquireInTurn(t *testing.T, s *mysqlstore.Store, n int, limit time.Duration) (release func()) {
-	useSemaphore(t, s)
 	held := make([]quorum.Request, n)
 	for i := range held {
 		held[i] = newRequest(newName())
@@ -87,6 +80,23 @@ func TestReleasesShareTheOpenConnectionsIfNewOnesFail(t *testing.T) {
 	})
 }
 
+func TestAcquisitionsShareTheOpenConnectionsIfNewOnesFail(t *testing.T) {
+	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
+	alter("IDENTIFIED BY 'new'")
+	proxy.Delay(time.Millisecond) // so that the requests overlap
+	var acquisitions sync.WaitGroup
+	for range 20 {
+		acquisitions.Go(func() { // exits within the request's limit
+			r := newRequest(newName())
+			r.Limit = time.Minute
+			if _, err := s.Acquire(t.Context(), r); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	acquisitions.Wait()
+}
+
 func TestReleasesShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
 	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
 	t.Parallel()
@@ -104,7 +114,7 @@ func TestReleasesShareTheOpenConnectionsIfNewOnesHang(t *testing.T) {
 }
 
 // A store that shrank would still fail calls after new connections work again.
-func TestRejectedLoginBesideAWorkingConnectionIsReportedAndCostsNoTurn(t *testing.T) {
+func TestRejectedLoginBesideAWorkingConnectionCostsNoTurn(t *testing.T) {
 	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
 	pool := s.Driver().(kvstore.Pool)
 	before := pool.Connections()
@@ -124,7 +134,12 @@ func TestRejectedLoginBesideAWorkingConnectionIsReportedAndCostsNoTurn(t *testin
 	if err := <-first; err != nil {
 		t.Error(err)
 	}
-	wantError(t, <-second, fs.ErrPermission, "password")
+	if err := <-second; err != nil { // the open connection was freed too late
+		wantError(t, err, fs.ErrPermission, "password")
+	}
+	if _, message := s.Driver().(interface{ FailedDial() (time.Time, string) }).FailedDial(); !strings.Contains(message, "password") {
+		t.Errorf("the latest failed dial is %q, want the rejected login", message)
+	}
 	if now := pool.Connections(); now != before {
 		t.Errorf("the store allows %d connections, want %d", now, before)
 	}
@@ -135,7 +150,6 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 	_, dsn := account(t, n, newName(), "")
 	proxy := testserver.NewProxy(t, n.Addr)
 	s := open(t, strings.NewReplacer(n.Addr, proxy.Addr, "hunter2", "wrong").Replace(dsn))
-	useSemaphore(t, s)
 	const calls = 8
 	before := proxy.Traffic().Connections
 	var requests sync.WaitGroup
@@ -154,7 +168,6 @@ func TestRejectedLoginIsNotRepeatedWithoutAnOpenConnection(t *testing.T) {
 func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 	proxy := testserver.NewProxy(t, mariaDB.shared(t).Addr)
 	s := setUp(t, open(t, at(proxy.Addr, newName())))
-	useSemaphore(t, s)
 	proxy.Silence()
 	proxy.Redirect("") // cannot be dialed
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -172,7 +185,6 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 
 func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T) {
 	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
-	useSemaphore(t, s)
 	alter("IDENTIFIED BY 'new'")
 	proxy.DropExisting()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -197,7 +209,6 @@ func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T)
 
 func TestReleasesThatTimeOutBehindWaitingOnesReportTheRejectedLogin(t *testing.T) {
 	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
-	useSemaphore(t, s)
 	alter("IDENTIFIED BY 'new'")
 	proxy.Delay(20 * time.Millisecond) // the open connection then serves at most 50 of the releases in time
 	errs := make([]error, 300)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 const (
@@ -51,6 +50,8 @@ type pool struct {
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
 	blocked   atomic.Pointer[time.Time] // when a statement last failed to get a lock, or was seen waiting for one
 	probed    atomic.Pointer[time.Time] // when the store last looked for such a statement
+
+	failedDial atomic.Pointer[dialFailure]
 }
 
 func newPool(db *sql.DB, owned bool, limit int) *pool {
@@ -119,7 +120,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && t.mayWait(ctx) {
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed {
 			if found := t.awaitIdle(ctx, responses); found {
 				return result{}, errDialLeft
 			}
@@ -156,7 +157,7 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 	if err != nil {
 		err = s.explain(fmt.Errorf("connect: %w", err))
 		if failed := ctx.Err() == nil && !errors.Is(err, errDialLeft); failed {
-			kvstore.NoteFailedDial(s.caller, err)
+			s.failedDial.Store(&dialFailure{time.Now(), err.Error()})
 		}
 		return result{}, err
 	}

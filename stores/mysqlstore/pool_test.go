@@ -8,13 +8,11 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
@@ -61,50 +59,6 @@ func requestFor(key string) quorum.Request {
 	return quorum.Request{Key: key, Owner: quorum.Owner{ID: quorum.OwnerID{1}}, TTL: time.Minute, MaxTTL: time.Minute, Limit: time.Second}
 }
 
-// storeAfterSemaphore returns a store that has sent a request as a semaphore does.
-func storeAfterSemaphore(t *testing.T, d kvstore.Driver, p *pool) *kvstore.Store {
-	s, err := kvstore.New("a", d, kvstore.Config{Kind: "mysql", Close: p.close})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	_, _ = s.Acquire(batch.WithOrigin(t.Context(), batch.Origin{Caller: new(batch.Caller)}), requestFor("k"))
-	return s
-}
-
-// waitProbe fails every request, and records whether one might have waited for an open connection.
-type waitProbe struct {
-	*table
-	waited atomic.Bool
-}
-
-func (w *waitProbe) Get(ctx context.Context, _ ...string) ([]kvstore.Item, kvstore.Status, error) {
-	w.waited.CompareAndSwap(false, w.mayWait(ctx))
-	return nil, kvstore.Status{}, quorum.Undelivered(errors.New("no server"))
-}
-
-func TestReleaseMayWaitAsLongAsThePoolCouldHaveKeptItsConnections(t *testing.T) {
-	for _, c := range []struct {
-		owned bool
-		pause time.Duration
-		want  bool
-	}{
-		{true, connectionLifetime - time.Second, true},
-		{true, connectionLifetime, false},
-		{false, 24 * time.Hour, true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			probe := &waitProbe{table: &table{pool: newPool(sql.OpenDB(idleServer{}), c.owned, maxConnections)}}
-			defer probe.db.Close()
-			s := storeAfterSemaphore(t, probe, probe.pool)
-			time.Sleep(c.pause)
-			if err := s.Release(t.Context(), requestFor("k")); probe.waited.Load() != c.want {
-				t.Errorf("%+v: the release (%v) may wait: %v", c, err, !c.want)
-			}
-		})
-	}
-}
-
 var errNoHandshake = errors.New("no handshake")
 
 // silentServer fails each dial after a delay, or when the dial is abandoned.
@@ -125,7 +79,11 @@ func TestTimeoutsNameAFailedDialButNotAnAbandonedOne(t *testing.T) {
 	for delay, want := range map[time.Duration]bool{drainLimit / 2: true, time.Hour: false} {
 		synctest.Test(t, func(t *testing.T) {
 			table := &table{pool: newPool(sql.OpenDB(silentServer{delay: delay}), true, 1)}
-			s := storeAfterSemaphore(t, table, table.pool)
+			s, err := kvstore.New("a", table, kvstore.Config{Kind: "mysql", Close: table.close})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
 			errs := make([]error, 200)
 			var releases sync.WaitGroup
 			for i := range errs {
