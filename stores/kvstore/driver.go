@@ -109,14 +109,6 @@ type Pipeliner interface {
 	PutGet(ctx context.Context, key string, value []byte, expect string, keys ...string) (version string, items []Item, status Status, err error)
 }
 
-// dialReporter is implemented by the MySQL driver, whose requests wait for an open connection if a new one fails.
-// Requests that time out behind those would otherwise blame the server's load. It is not part of the API.
-type dialReporter interface {
-	// FailedDial returns the time and message of the latest failure to connect, or zero values. It must not block.
-	// It returns no error, whose kind would look like the server's response to another request.
-	FailedDial() (at time.Time, message string)
-}
-
 // pollCombiner is implemented by the MySQL and MongoDB drivers. Their Get reads a snapshot in one query, which no
 // locked item blocks. Any other driver may need a round trip for each key, or rely on [Config.Poll], which a
 // combined poll can undercut by a third. It is not part of the API.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/request"
 )
 
 // kind classifies jobs.
@@ -221,13 +220,8 @@ func (s *scheduler) explain(j *job) error {
 	case time.Now().Before(s.backoff.resume):
 		return fmt.Errorf("%w while backing off: %w", context.DeadlineExceeded, s.backoff.cause)
 	}
-	if d, ok := s.pool.(dialReporter); ok {
-		if at, message := d.FailedDial(); !at.Before(j.ready) {
-			return request.Classify(errors.New("timed out, and a new connection failed: "+message), context.DeadlineExceeded)
-		}
-	}
-	return fmt.Errorf("timed out behind this client's other requests, because the server is slow or overloaded; reduce the load or raise CallLimit: %w",
-		context.DeadlineExceeded)
+	return fmt.Errorf("timed out behind this client's other requests, because the server is slow, overloaded or rejecting new connections; "+
+		"check that this client can log in, and reduce the load or raise CallLimit: %w", context.DeadlineExceeded)
 }
 
 // dispatch starts as many turns as the limits allow. s.mu must be held.

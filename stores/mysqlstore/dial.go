@@ -17,20 +17,6 @@ const idlePoll = 5 * time.Millisecond
 // errDialLeft means that a request has sent nothing, and should try an open connection.
 var errDialLeft = errors.New("the request no longer waits for this connection")
 
-// dialFailure is an attempt to connect that has failed.
-type dialFailure struct {
-	at      time.Time
-	message string
-}
-
-// FailedDial lets kvstore explain the timeouts of requests that queue behind those that wait for a connection.
-func (p *pool) FailedDial() (at time.Time, message string) {
-	if f := p.failedDial.Load(); f != nil {
-		return f.at, f.message
-	}
-	return time.Time{}, ""
-}
-
 // dial returns an idle or new connection, unless the request has left in the meantime.
 func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
 	s.dialing.Store(true)

@@ -50,8 +50,6 @@ type pool struct {
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
 	blocked   atomic.Pointer[time.Time] // when a statement last failed to get a lock, or was seen waiting for one
 	probed    atomic.Pointer[time.Time] // when the store last looked for such a statement
-
-	failedDial atomic.Pointer[dialFailure]
 }
 
 func newPool(db *sql.DB, owned bool, limit int) *pool {
@@ -155,11 +153,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
-		err = s.explain(fmt.Errorf("connect: %w", err))
-		if failed := ctx.Err() == nil && !errors.Is(err, errDialLeft); failed {
-			s.failedDial.Store(&dialFailure{time.Now(), err.Error()})
-		}
-		return result{}, err
+		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
 	defer s.inUse.Add(-1)
 	defer conn.Close()
