@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 const (
@@ -119,7 +118,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 
 	switch s.await(done, responses) {
 	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed && t.mayWait(ctx) {
+		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed {
 			if found := t.awaitIdle(ctx, responses); found {
 				return result{}, errDialLeft
 			}
@@ -154,11 +153,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
-		err = s.explain(fmt.Errorf("connect: %w", err))
-		if failed := ctx.Err() == nil && !errors.Is(err, errDialLeft); failed {
-			kvstore.NoteFailedDial(s.caller, err)
-		}
-		return result{}, err
+		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
 	defer s.inUse.Add(-1)
 	defer conn.Close()
