@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The wait for a slot watches the count lock, which says nothing about the holder.
+// The library's own use of a context during the wait says nothing about the holder.
 func TestCloseDoesNotWaitForTheHolderOfASlotWithoutAContext(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {
 		first, err := mustSlots(t, b.locker(), 1).Acquire(t.Context())

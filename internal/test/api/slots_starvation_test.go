@@ -60,15 +60,15 @@ func TestSlotsStayBusyOnAStoreThatHasQueuesButNoNotifications(t *testing.T) {
 }
 
 func TestNoCallStarvesInABacklog(t *testing.T) {
-	const n, processes, callers, hold, length = 8, 3, 12, 40 * time.Millisecond, 8 * time.Second
+	const n, processes, callers, hold, length = 8, 3, 4, 40 * time.Millisecond, 32 * time.Second
 	for name, limits := range map[string]func(*quorum.Limits){
 		"queues":    nil,
 		"no queues": func(l *quorum.Limits) { l.Queues, l.Watches, l.Lingers = false, false, false },
 	} {
 		inFleet(t, func(t *testing.T, f *fleet) {
 			f.servers, f.limits = f.servers[:1], limits
-			f.fill(n - 1)[0].Release(t.Context()) // most slots never become free
-			if _, longest := f.keepBacklog(n, processes, callers/processes, hold, 4*length); longest > 2*length {
+			f.fill(n - 2) // most slots never become free
+			if _, longest := f.keepBacklog(n, processes, callers, hold, length); longest > length/2 {
 				t.Errorf("%s: a call waited %v", name, longest)
 			}
 		})
