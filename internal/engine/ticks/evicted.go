@@ -49,13 +49,14 @@ func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 	oldest, ranges := e.parse()
 	retained := h.Add(tick).List()
 	if h.Full() && !h.Has(oldest) {
-		ranges, _ = compact(append(ranges, unrecorded(h.List(), parseName(oldest))), retained)
+		ranges, _ = compact(append(ranges, unrecorded(h.List(), parseName(oldest))), retained, maxRanges)
 	}
 	for _, text := range h.evicts(tick) {
 		if direction(append([]string{tick}, h.List()...), text) == 0 {
 			continue
 		}
-		if extended, exact := compact(append(slices.Clone(ranges), nameRange{parseName(text), parseName(text), true}), retained); exact {
+		extended := append(slices.Clone(ranges), nameRange{parseName(text), parseName(text), true})
+		if extended, exact := compact(extended, retained, maxRanges-1); exact { // an unrecorded range must not displace a series
 			ranges = extended
 		}
 	}
@@ -98,16 +99,23 @@ func unrecorded(recentFirst []string, since name) nameRange {
 	return nameRange{first: since, last: oldest}
 }
 
-// compact sorts ranges and merges them until at most maxRanges remain. It closes the gaps with
+// compact sorts ranges and merges them until at most limit remain. It closes the gaps with
 // the fewest retained ticks, preferably within a series. New ticks appear next to recent ones, so
 // they stay outside the ranges even if the job once ran for a date far in the future.
 //
-// exact is false if it had to merge two series, or to cover a retained tick of the series.
-func compact(ranges []nameRange, retained []string) (_ []nameRange, exact bool) {
+// exact is false if it had to merge an ordered series with other names, or to cover one of its retained ticks.
+func compact(ranges []nameRange, retained []string, limit int) (_ []nameRange, exact bool) {
+	decides := map[nameRange]int{} // 1 if Classify rejects the ticks in a range
+	for _, r := range ranges {
+		if r.ordered || (r.within(r.first) && direction(retained, r.first.text) != 0) {
+			decides[r] = 1
+		}
+	}
 	slices.SortFunc(ranges, func(a, b nameRange) int {
 		first, _ := locate(a.first.text)
 		second, _ := locate(b.first.text)
-		return cmp.Or(strings.Compare(first.prefix, second.prefix), strings.Compare(first.suffix, second.suffix), a.first.compare(b.first))
+		return cmp.Or(decides[a]-decides[b], strings.Compare(first.prefix, second.prefix), strings.Compare(first.suffix, second.suffix),
+			a.first.compare(b.first))
 	})
 	sorted := make([]name, len(retained))
 	for i, tick := range retained {
@@ -118,12 +126,14 @@ func compact(ranges []nameRange, retained []string) (_ []nameRange, exact bool) 
 		i, _ := slices.BinarySearchFunc(sorted, n, name.compare)
 		return i
 	}
-	for exact = true; len(ranges) > maxRanges; {
+	for exact = true; len(ranges) > limit; {
 		best, lowest := 0, math.MaxInt
 		for i := range len(ranges) - 1 {
 			from, to := ranges[i].last, ranges[i+1].first
 			cost := len(retained) + 1
-			if ranges[i].within(to) && ranges[i+1].within(to) {
+			if decides[ranges[i+1]] == 0 { // and neither does its predecessor
+				cost = 0
+			} else if ranges[i].within(to) && ranges[i+1].within(to) {
 				gap := sorted[min(rank(from), rank(to)):rank(to)]
 				cost = len(slices.DeleteFunc(slices.Clone(gap), func(n name) bool { return !sameSeries(n, to) }))
 			}
@@ -132,7 +142,8 @@ func compact(ranges []nameRange, retained []string) (_ []nameRange, exact bool) 
 			}
 		}
 		exact = exact && lowest == 0
-		ranges[best] = ranges[best].merge(ranges[best+1])
+		merged := ranges[best].merge(ranges[best+1])
+		ranges[best], decides[merged] = merged, decides[ranges[best+1]]
 		ranges = slices.Delete(ranges, best+1, best+2)
 	}
 	return ranges, exact

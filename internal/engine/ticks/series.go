@@ -56,12 +56,22 @@ func sameSeries(a, b name) bool {
 	return first == second
 }
 
-// endsWithYear reports whether a counter can be a date such as 31122026. Such dates mostly ascend, but return to
-// earlier numbers every month or year.
-func endsWithYear(counter string) bool {
+// endWithYear reports whether the counters of a series, most recent first, are dates such as 31122026. Such
+// dates mostly ascend, but return to earlier numbers every month or year.
+func endWithYear(numbers []string) bool {
 	return slices.ContainsFunc([]string{"02012006", "01022006", "020106", "010206"}, func(layout string) bool {
-		date, err := time.Parse(layout, counter)
-		return err == nil && date.Year() >= 2000 && date.Year() < 2100
+		laterYear := 2099
+		for _, counter := range numbers {
+			if len(layout) == 8 {
+				counter = counter[:min(len(counter), 8)] // a time of day may follow
+			}
+			date, err := time.Parse(layout, counter)
+			if err != nil || date.Year() < 2000 || date.Year() > laterYear {
+				return false
+			}
+			laterYear = date.Year()
+		}
+		return true
 	})
 }
 
@@ -71,9 +81,7 @@ func endsWithYear(counter string) bool {
 func direction(recentFirst []string, tick string) int {
 	const minSteps = 30
 	want, _ := locate(tick)
-	if endsWithYear(tick[len(want.prefix) : len(tick)-len(want.suffix)]) {
-		return 0
-	}
+	var numbers []string
 	later, steps, balance := "", 0, 0
 	for _, other := range recentFirst {
 		if !strings.HasPrefix(other, want.prefix) || !strings.HasSuffix(other, want.suffix) {
@@ -87,9 +95,9 @@ func direction(recentFirst []string, tick string) int {
 			steps++
 			balance += strings.Compare(later, position)
 		}
-		later = position
+		later, numbers = position, append(numbers, other[len(want.prefix):len(other)-len(want.suffix)])
 	}
-	if steps < minSteps || 5*max(balance, -balance) < 3*steps {
+	if steps < minSteps || 5*max(balance, -balance) < 3*steps || endWithYear(numbers) {
 		return 0
 	}
 	return cmp.Compare(balance, 0)

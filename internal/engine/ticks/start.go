@@ -44,11 +44,14 @@ func StartOf(ctx context.Context, job string) (start Start, needed bool) {
 	return start, needed
 }
 
-// Replace returns the stored form of s, which replaces latest. A retry keeps the neighbor of the first
-// attempt, because its own start says nothing about the schedule.
+// Replace returns the stored form of s, which replaces latest. A retry keeps the record of the first
+// attempt, even across the boundary, because its own start says nothing about the schedule.
 func (s Start) Replace(latest string) string {
 	var first storedStart
-	if json.Unmarshal([]byte(latest), &first) == nil && first.Tick == s.Tick {
+	if json.Unmarshal([]byte(latest), &first) == nil && s.straddles(first) {
+		return latest
+	}
+	if first.Tick == s.Tick {
 		s.Neighbor = first.Neighbor
 	}
 	_, offset := s.From.Zone()
@@ -70,5 +73,10 @@ func (s Start) Repeats(latest string, completed History) (bool, error) {
 		return true, fmt.Errorf("%w: tick %q in UTC%s overlaps tick %q, which has completed in UTC%s; use the same time zone on all machines",
 			ErrOtherZone, s.Tick, ours.Format("-07:00"), other.Tick, theirs.Format("-07:00"))
 	}
-	return s.Neighbor == other.Tick && other.Neighbor == s.Tick, nil
+	return s.straddles(other), nil
+}
+
+// straddles reports whether s and other are moments apart, on either side of a boundary.
+func (s Start) straddles(other storedStart) bool {
+	return s.Neighbor == other.Tick && other.Neighbor == s.Tick
 }

@@ -18,7 +18,7 @@ const (
 	timeOfDay = `(\D*\s)?\d{1,2}(:\d\d){1,2}(\D*|[+-][\d:]+)|\d{1,2}(\.\d\d)? ?[ap]m`
 	word      = `(second|minute|hour|day|night|week|month|quarter|year)(s|ly)?|(bi|fort|half|twice)-?(hour|dai|week|month|night)ly|daily|annually|` +
 		`yesterday|today|tomorrow|tonight|midnight|noon|now|always|once|week(day|end)s?|(mon|tues|wednes|thurs|fri|satur|sun)days?`
-	phrase = `(every|each|once|twice|per|at|daily|nightly|weekly|monthly) .*|(every|each|once-a|once-per)[-_]?(\d*[-_]?` + unit + `|` + word + `)|rate\(.*|.*@.*`
+	phrase = `(every|each|once|twice|per|at|daily|nightly|weekly|monthly) .*|(every|each|once-a|once-per)[-_]?(\d*[-_]?` + unit + `|` + word + `)|rate\(.*|(` + word + `)@.*`
 )
 
 // checkName returns an error if a value in lower case was probably not meant as a one-off name. As a

@@ -52,7 +52,7 @@ func TestOneOffNamesAreKept(t *testing.T) {
 	for _, name := range []string{
 		"v2.7", "2026-12-27", "2026-12-27T03:00:00Z", "2026-12-27 03:00", "20261227", "42", "build-42", "migration 7", "23 December", "may", "day2",
 		"dayoff-2026", "invoices-29123456", "daily-report-29123456", "every-customer-29123456", "3f9a2c1", "123d45d", "1234567",
-		"959f074e5a652eeddb66457a76bf16148c6d11ee", "fix the orders table again",
+		"959f074e5a652eeddb66457a76bf16148c6d11ee", "fix the orders table again", "shop@2.7.0",
 	} {
 		if tick, err := TickAt(name, time.Now()); err != nil || tick != (Tick{Name: name}) {
 			t.Errorf("TickAt(%q) = %+v, %v", name, tick, err)

@@ -91,3 +91,15 @@ func TestFurtherSchedulesAreNotTakenAsNames(t *testing.T) {
 		}
 	}
 }
+
+func TestJobThatFailedOnBothSidesOfABoundaryRunsOnceNextTime(t *testing.T) {
+	j := newJob(t, "day")
+	j.result = errors.New("failed")
+	j.mustRun("UTC", "2026-12-27T23:59:58Z")
+	j.mustRun("UTC", "2026-12-28T00:00:02Z")
+	j.result = nil
+	j.mustRun("UTC", "2026-12-28T23:59:58Z")
+	if ran, err := j.start("UTC", "2026-12-29T00:00:02Z"); ran || err != nil {
+		t.Errorf("four seconds after a success, the job ran: %v, %v", ran, err)
+	}
+}
