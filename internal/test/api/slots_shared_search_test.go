@@ -43,7 +43,7 @@ func TestCallsThatArriveDuringASearchGetTheFreeSlots(t *testing.T) {
 	}
 }
 
-// A pass that leaves every slot to other calls learns nothing, so it must not replace the outage with contention.
+// A call that was parked before the outage must report what the other calls of its Locker have observed since.
 func TestSlotWaitersReportAnOutageThatHasLastedForSeconds(t *testing.T) {
 	const n, callers = 2, 8
 	var held atomic.Int32
