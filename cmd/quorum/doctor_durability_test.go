@@ -16,7 +16,7 @@ func TestVolatileServerIsHealthyButRunsNoJob(t *testing.T) {
 	run(t, set, "init", "--yes").expect(0)
 	r := run(t, set, "run", "--once", "v1", "job", "--", "echo", "ran")
 	r.expect(exit.Usage)
-	if text := r.stderr.String(); r.stdout.String() != "" || !strings.Contains(text, "set appendonly yes") || strings.Contains(text, "--min-hold") {
+	if text := r.stderr.String(); r.stdout.String() != "" || !strings.Contains(text, "CONFIG SET appendonly yes") || strings.Contains(text, "--min-hold") {
 		t.Errorf("the job printed %q, and the error is %q", r.stdout, text)
 	}
 	run(t, set, "doctor").expect(0).output("--once jobs and lock values are rejected")

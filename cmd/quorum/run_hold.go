@@ -144,7 +144,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session, watcher *fi
 	case errors.Is(err, quorum.ErrTickTooOld):
 		return fmt.Errorf("tick %q predates the recorded history of %q and may have already completed; use --again to run it anyway", r.once, key)
 	case errors.Is(err, ticks.ErrOtherZone):
-		return &exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("%w, or add --again to run the job anyway", err)}
+		return &exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("%w; --again runs the job anyway", err)}
 	case errors.Is(err, quorum.ErrHeld) && r.shouldReportMissedTick(ctx, s, key):
 		return &exit.Error{Code: r.conflictCode, Err: fmt.Errorf("tick %q has not completed: %w", r.once, err)}
 	case err != nil:

@@ -70,5 +70,5 @@ func (s *session) checkNumber(ctx context.Context, key, tick string) error {
 	if err != nil || slices.ContainsFunc(done, isOtherNumber) {
 		return nil
 	}
-	return exit.Usagef("--once %[1]s: add a unit for an interval, as in %[1]sm, or a prefix for a one-off name, as in build-%[1]s", tick)
+	return exit.Usagef("--once %[1]s: add a unit for an interval, as in %[1]ss or %[1]sm, or a prefix for a one-off name, as in build-%[1]s", tick)
 }

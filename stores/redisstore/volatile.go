@@ -37,7 +37,7 @@ func (s *Store) Volatile() (reason string, known bool) {
 		p := n.(*node).persistence.Load()
 		known = known || p != nil
 		if p != nil && p.volatile {
-			reason = "the server has no append-only file and no connected replica: set appendonly yes"
+			reason = "the server has no append-only file and no connected replica: run CONFIG SET appendonly yes, and only then add that to redis.conf"
 		}
 		return true
 	}

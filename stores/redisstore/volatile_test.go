@@ -17,7 +17,7 @@ func TestJobsNeedAnAppendOnlyFileOrAReplica(t *testing.T) {
 		open := func(parameters string) quorum.Store {
 			return acceptance.MustOpen(t, redisstore.Opener(), dsn+"?name=a"+parameters)
 		}
-		acceptance.Volatile{Open: open, Setting: "set appendonly yes", Fix: fix}.Run(t)
+		acceptance.Volatile{Open: open, Setting: "CONFIG SET appendonly yes", Fix: fix}.Run(t)
 	}
 	persist := func(t *testing.T, nodes ...*testserver.RedisNode) func() {
 		return func() {

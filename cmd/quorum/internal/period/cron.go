@@ -24,7 +24,7 @@ func isCronSchedule(text string) bool {
 func cronTick(text string, now time.Time) (Tick, error) {
 	schedule, location, err := parseCron(text)
 	if err != nil {
-		return Tick{}, fmt.Errorf("invalid cron schedule: %w; use the five fields of the crontab line, as in '0 3 * * *'", err)
+		return Tick{}, fmt.Errorf("invalid cron schedule: %w; use the five fields of the crontab line, as in '0 3 * * *' or 'CRON_TZ=Europe/Berlin 0 3 * * *'", err)
 	}
 	if location != time.Local {
 		now = now.In(location)
