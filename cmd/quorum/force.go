@@ -69,11 +69,11 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 		return err
 	}
 	name, holders := view.Printable(key), heldBy(status)
-	if _, count := s.firstSlot(ctx, key); count > 0 {
-		if status.Verdict == quorum.VerdictFree {
-			return exit.Usagef("nothing was released, because %s", slotAdvice(key, count))
-		}
-		message(stderr, "%s", slotAdvice(key, count)) // the name is also in use as a lock
+	switch first, count := s.firstSlot(ctx, key); {
+	case status.Verdict == quorum.VerdictFree && (count > 0 || wasAcquired(first)): // other slots may be held
+		return exit.Usagef("nothing was released, because %s", slotAdvice(key))
+	case count > 0: // the name is also in use as a lock
+		message(stderr, "%s", slotAdvice(key))
 	}
 	votes := holderVotes(status)
 	if !f.yes && status.Verdict == quorum.VerdictFree {
@@ -111,9 +111,13 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 }
 
 // slotAdvice explains how to free a slot of the semaphore name.
-func slotAdvice(key string, count int) string {
-	return fmt.Sprintf("%s has %d slots, which must be released individually; run quorum status %s to see their holders, "+
-		"and then specify a slot, as in quorum force %s", view.Printable(key), count, quote(key), quote(slotLockKey(key, 1)))
+func slotAdvice(key string) string {
+	return fmt.Sprintf("%s has slots, which must be released individually; run quorum list to see their holders, "+
+		"and then specify a slot, as in quorum force %s", view.Printable(key), quote(slotLockKey(key, 1)))
+}
+
+func wasAcquired(lock *quorum.Status) bool {
+	return lock != nil && slices.ContainsFunc(lock.Stores, func(s quorum.StoreStatus) bool { return s.State.Counter > 0 })
 }
 
 func reportAlreadyFree(stdout io.Writer, name string) error {
