@@ -1,3 +1,7 @@
+//go:build !race
+
+// These tests run thousands of ticks one after another, which takes minutes under the race detector.
+
 package api_test
 
 import (
