@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
 // flagEquivalents maps flags of flock, consul lock and similar tools to their equivalents.
@@ -79,7 +80,7 @@ func closestFlag(cmd *cobra.Command, name string) string {
 func closest(name string, candidates []string) (suggestion string) {
 	best := min(3, len(name)/2+1)
 	for _, candidate := range candidates {
-		if d := editDistance(name, candidate); d < best && !opposite(name, candidate) {
+		if d := machinestores.EditDistance(name, candidate); d < best && !opposite(name, candidate) {
 			suggestion, best = candidate, d
 		}
 	}
@@ -89,28 +90,6 @@ func closest(name string, candidates []string) (suggestion string) {
 // opposite reports whether one name is that of a minimum, and the other that of a maximum.
 func opposite(a, b string) bool {
 	return strings.HasPrefix(min(a, b), "max") && strings.HasPrefix(max(a, b), "min")
-}
-
-// editDistance returns how many insertions, deletions, substitutions and swaps of adjacent bytes
-// turn a into b.
-func editDistance(a, b string) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		for j := range d[i] {
-			switch {
-			case i == 0 || j == 0:
-				d[i][j] = i + j
-			case a[i-1] == b[j-1]:
-				d[i][j] = d[i-1][j-1]
-			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
-				d[i][j] = 1 + min(d[i-2][j-2], d[i-1][j], d[i][j-1])
-			default:
-				d[i][j] = 1 + min(d[i-1][j-1], d[i-1][j], d[i][j-1])
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }
 
 // similarSubcommand returns the subcommand that name misspells or abbreviates, or "".
