@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/joho/godotenv"
 
@@ -21,10 +22,16 @@ const (
 )
 
 var (
-	dotenvAssignment = regexp.MustCompile(`^\s*(?:export\s+)?([A-Z0-9_]+)\s*=`)
+	dotenvAssignment = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^\s*(?:export\s+)?([A-Z0-9_]+)\s*=`)
+	})
 	// dotenvUnquoted matches an assignment without quotes, and separates its value from a comment.
-	dotenvUnquoted  = regexp.MustCompile(`^(\s*(?:export\s+)?[\w.]+\s*=)((?:\s*[^'"\s].*?)??)(?:\s+#.*)?\s*$`)
-	dotenvReference = regexp.MustCompile(`\\.|\x60|\$(?:\{[^}\s]*\}?|\w+\}?|[($])`)
+	dotenvUnquoted = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(\s*(?:export\s+)?[\w.]+\s*=)((?:\s*[^'"\s].*?)??)(?:\s+#.*)?\s*$`)
+	})
+	dotenvReference = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`\\.|\x60|\$(?:\{[^}\s]*\}?|\w+\}?|[($])`)
+	})
 )
 
 // readDotenv returns the variables of a .env file, which need not exist.
@@ -37,11 +44,11 @@ func readDotenv(path string) (map[string]string, error) {
 	var text strings.Builder
 	sizes, total := map[string]int{}, 0 // of the expanded lines, because godotenv has no limit
 	for line := range strings.Lines(machinestores.PlainText(content)) {
-		if found := dotenvUnquoted.FindStringSubmatch(line); found != nil {
+		if found := dotenvUnquoted().FindStringSubmatch(line); found != nil {
 			line = found[1] + found[2] + "\n" // godotenv starts a comment only at the last #
 		}
 		size := len(line)
-		text.WriteString(dotenvReference.ReplaceAllStringFunc(line, func(reference string) string {
+		text.WriteString(dotenvReference().ReplaceAllStringFunc(line, func(reference string) string {
 			name := reference[1:]
 			if braced, ok := strings.CutPrefix(name, "{"); ok {
 				name = strings.TrimSuffix(braced, "}")
@@ -55,7 +62,7 @@ func readDotenv(path string) (map[string]string, error) {
 		if total += size; total > maxExpandedStrings {
 			return nil, fmt.Errorf("%s: %w", path, errExpandedStrings)
 		}
-		if found := dotenvAssignment.FindStringSubmatch(line); found != nil {
+		if found := dotenvAssignment().FindStringSubmatch(line); found != nil {
 			sizes[found[1]] = size
 		}
 	}

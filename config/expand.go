@@ -15,7 +15,7 @@ import (
 var reference = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
 // nestedReference matches the start of ${A:-${B}}, of which only the inner part would be expanded.
-var nestedReference = regexp.MustCompile(`\$\{\w+:-[^{}]*\$\{`)
+var nestedReference = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\$\{\w+:-[^{}]*\$\{`) })
 
 // expander substitutes variables in the strings of a configuration file. Variables missing from
 // the environment are looked up in a .env file in the same directory.
@@ -88,7 +88,7 @@ func (x *expander) value(v any) any {
 
 // text expands a string. A value substituted inside a DSN, such as a password, is URL-escaped.
 func (x *expander) text(text string) (string, error) {
-	if nestedReference.MatchString(text) {
+	if nestedReference().MatchString(text) {
 		return "", errors.New("a default cannot contain a variable; define the outer variable in the .env file instead")
 	}
 	var out strings.Builder
