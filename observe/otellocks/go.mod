@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108165546-b0ea1754c789
+	github.com/quorumlock/quorum v0.0.0-20270108173853-e286acb59706
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

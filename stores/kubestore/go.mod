@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108165546-b0ea1754c789
+	github.com/quorumlock/quorum v0.0.0-20270108173853-e286acb59706
 	k8s.io/api v0.38.0
 	k8s.io/apimachinery v0.38.0
 	k8s.io/client-go v0.38.0

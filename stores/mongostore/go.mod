@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108165546-b0ea1754c789
+	github.com/quorumlock/quorum v0.0.0-20270108173853-e286acb59706
 	go.mongodb.org/mongo-driver/v2 v2.11.0
 )
 

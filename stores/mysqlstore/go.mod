@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/quorumlock/quorum v0.0.0-20270108165546-b0ea1754c789
+	github.com/quorumlock/quorum v0.0.0-20270108173853-e286acb59706
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/sqlitestore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270108165546-b0ea1754c789
+	github.com/quorumlock/quorum v0.0.0-20270108173853-e286acb59706
 	modernc.org/sqlite v1.64.0
 )
 
