@@ -5,7 +5,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -51,7 +50,7 @@ func (h *loggedHold) check() *running {
 	return run(h.t, "", "check", "--skew=0", h.log)
 }
 
-func TestReleaseFromElsewhereIsNotAnOverlap(t *testing.T) {
+func TestReleaseFromElsewhereIsInconclusive(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		flags, successor []string
@@ -69,13 +68,13 @@ func TestReleaseFromElsewhereIsNotAnOverlap(t *testing.T) {
 			runElsewhere(t, h.set, "release", h.handle).expect(0)
 			h.runSuccessor(c.successor...)
 			run(t, h.set, c.notice, h.handle).expect(exit.Lost)
-			h.check().expect(0)
+			h.check().expect(exit.Outage).output("inconclusive case")
 		})
 	}
 }
 
 // A script that ends with a release by another user exits before the next renewal.
-func TestReleaseFromElsewhereBeforeTheScriptExitsIsNotAnOverlap(t *testing.T) {
+func TestReleaseFromElsewhereBeforeTheScriptExitsIsInconclusive(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ flags, successor []string }{
 		"plain":    {},
@@ -89,7 +88,7 @@ func TestReleaseFromElsewhereBeforeTheScriptExitsIsNotAnOverlap(t *testing.T) {
 			runElsewhere(t, h.set, "release", h.handle).expect(0)
 			h.runSuccessor(c.successor...)
 			script.signal(syscall.SIGKILL)
-			h.check().expect(0)
+			h.check().expect(exit.Outage).output("inconclusive case")
 		})
 	}
 }
@@ -105,21 +104,16 @@ func TestKilledScriptIsNotLoggedAsReleased(t *testing.T) {
 	run(t, h.set, "status", "key").expect(exit.Held)
 }
 
-func TestKilledScriptDoesNotHideAnOverlap(t *testing.T) {
+func TestReleaseThroughTheRenewerPasses(t *testing.T) {
 	t.Parallel()
-	nodes, set := newRedisSet(t, 1)
-	h, script := acquireForScript(t, set)
-	if err := redisClient(t, nodes[0], "").Del(t.Context(), "{quorum}:vote:key").Err(); err != nil {
-		t.Fatal(err)
-	}
+	h := acquireLogged(t, stores(t))
+	run(t, h.set, "release", h.handle).expect(0)
 	h.runSuccessor()
-	script.signal(syscall.SIGKILL)
-	h.check().expect(exit.Failed).output("two holders")
+	h.check().expect(0)
 }
 
-// Redis reports to the successor that a deleted vote was released. Neither a late release from elsewhere
-// nor the renewer's own release may be taken for the cause.
-func TestDeletedVoteIsAnOverlap(t *testing.T) {
+// The log of a real overlap cannot be told from that of a release from elsewhere, but it must not pass.
+func TestDeletedVoteDoesNotPass(t *testing.T) {
 	t.Parallel()
 	for _, notice := range []string{"held", "release"} {
 		t.Run("noticed by "+notice, func(t *testing.T) {
@@ -130,82 +124,8 @@ func TestDeletedVoteIsAnOverlap(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.runSuccessor()
-			runElsewhere(t, set, "release", h.handle).expect(exit.Lost)
 			run(t, set, notice, h.handle).expect(exit.Lost)
-			h.check().expect(exit.Failed).output("two holders")
+			h.check().expect(exit.Outage).output("inconclusive case")
 		})
-	}
-}
-
-func TestWipedStoreIsAnOverlap(t *testing.T) {
-	t.Parallel()
-	nodes, set := newRedisSet(t, 1)
-	h := acquireLogged(t, set)
-	configureRedis(t, nodes[0], "FLUSHALL")
-	run(t, set, "init", "--yes").expect(0)
-	h.runSuccessor()
-	run(t, set, "held", h.handle).expect(exit.Lost)
-	h.check().expect(exit.Failed).output("two holders")
-}
-
-func TestOnlyReleasedLeasesAreLoggedAsReleasedElsewhere(t *testing.T) {
-	t.Parallel()
-	h := acquireLogged(t, stores(t), "--also=other")
-	run(t, h.set, "force", "--yes", "key").expect(0)
-	run(t, h.set, "held", h.handle).expect(exit.Lost)
-	awaitExit(t, h.renewer)
-	if log := outputFile(h.log).String(); strings.Contains(log, "elsewhere") {
-		t.Errorf("a forced or abandoned lease was logged as released:\n%s", log)
-	}
-	run(t, h.set, "status", "other").expect(exit.Held)
-}
-
-// An empty store joins the set of the first acquisition that it receives, and then rejects all other sets.
-func TestEndOfALoggedHoldLeavesAWipedStoreEmpty(t *testing.T) {
-	t.Parallel()
-	for _, stopped := range []string{"renewer", "script"} {
-		t.Run(stopped, func(t *testing.T) {
-			t.Parallel()
-			nodes, set := newRedisSet(t, 1)
-			h, script := acquireForScript(t, set)
-			configureRedis(t, nodes[0], "FLUSHALL")
-			process := map[string]*os.Process{"renewer": h.renewer, "script": script.Process}[stopped]
-			if err := process.Signal(syscall.SIGTERM); err != nil {
-				t.Fatal(err)
-			}
-			awaitExit(t, h.renewer)
-			if keys, err := redisClient(t, nodes[0], "").Keys(t.Context(), "*").Result(); err != nil || len(keys) > 0 {
-				t.Errorf("the wiped store has the keys %q (%v), want none", keys, err)
-			}
-		})
-	}
-}
-
-// A removed store may have been shut down or wiped for another set.
-func TestEndOfALoggedHoldDoesNotQueryARemovedStore(t *testing.T) {
-	t.Parallel()
-	nodes, removed := newRedisSet(t, 1, recoveryFlag)
-	added, dir := testserver.Redis(t), t.TempDir()
-	current, next := filepath.Join(dir, "stores"), filepath.Join(dir, "new-stores")
-	flags := []string{recoveryFlag, "--stores-file", current, "--new-stores-file", next}
-	putLines(t, current, removed)
-	putLines(t, next)
-	handle := acquire(t, "", append(flags, "--ttl", shortTTL.String(), "--log", filepath.Join(dir, "log"), "key")...)
-	putLines(t, next, "redis://"+added.Addr+"/0?name=b")
-	applyOnceFollowed(t, flags...)
-	run(t, "", "held", handle).expect(0)
-	configureRedis(t, nodes[0], "CONFIG", "SET", "slowlog-log-slower-than", "0") // it then records every command
-	configureRedis(t, nodes[0], "SLOWLOG", "RESET")
-
-	configureRedis(t, added, "DEL", "{quorum}:vote:key") // a forced lock would not start the search
-	run(t, "", "release", handle).expect(exit.Lost)
-	commands, err := redisClient(t, nodes[0], "").SlowLogGet(t.Context(), -1).Result()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, command := range commands {
-		if slices.Contains(command.Args, "{quorum}:vote:key") {
-			t.Fatalf("the removed store received %q", command.Args)
-		}
 	}
 }

@@ -23,7 +23,6 @@ func (n *renewer) serve(ctx context.Context, requests *requestListener, signals 
 		select {
 		case <-ctx.Done():
 			n.abandon(context.Cause(ctx), requests)
-			n.logReleasesElsewhere(ctx)
 			return
 		case sig := <-signals:
 			n.end(stoppedError(n.key, "the process that renews it has died (%v)", sig))
@@ -137,7 +136,6 @@ func (n *renewer) release(ctx context.Context, patience time.Duration) error {
 	var result error
 	if err := n.verify(verifying, patience); exit.Code(err) == exit.Lost {
 		result = err
-		n.logReleasesElsewhere(ctx)
 	}
 	deadline := time.Now().Add(min(patience, n.remaining()))
 	for _, lease := range n.leases {

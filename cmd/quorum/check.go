@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/locklog"
 )
 
@@ -23,17 +24,16 @@ func newCheck() *cobra.Command {
 The first 20 violations are reported with their time, key, holders and log lines.
 The rest are counted.
 
-Use run --log, acquire --log, or quorum.Log with a JSON handler at debug level.
-Files may be in any order, rotated, truncated or gzipped, and may contain unrelated lines.
+Use run --log, acquire --log, or quorum.Log with slog.JSONHandler at debug level.
+Files may be in any order, rotated or gzipped, and may contain unrelated lines.
 Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by journald.
 Use - for standard input.
 
-The result is inconclusive if a non-empty file has no readable lock events, or if a
-holder's log lacks the records that show whether it overlapped with the next holder.
-
-A release by another user or machine can look like an overlap until quorum acquire logs it
-at its next renewal. The lease then counts as held until its last successful renewal.
-During or after a membership change, such releases are not logged.
+The result is inconclusive if:
+  - a lock record is truncated, was dropped, or has other field names or units
+  - a non-empty file has no lock records
+  - a holder's log does not show whether it overlapped with the next holder,
+    as after a quorum release by another user or machine
 
 Exit codes:
   0    no violation
@@ -89,14 +89,11 @@ func readLog(logs *locklog.Logs, name string, stdin io.Reader) error {
 }
 
 func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writer) error {
-	for _, text := range v.Blind {
-		message(stderr, "%s", text)
-	}
-	for _, note := range v.Notes {
-		message(stderr, "%v", note)
+	for _, gap := range v.Gaps {
+		message(stderr, "%v", gap)
 	}
 	if v.Holdings == 0 {
-		message(stderr, "the logs contain no lock acquisitions; quorum.Log records them at debug level")
+		message(stderr, "inconclusive: no lock acquisitions were read; quorum.Log records them at debug level")
 		return exit.Silent(exit.Outage)
 	}
 	printFindings(stdout, v.Findings, v.MoreFindings, "")
@@ -118,14 +115,14 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 		result = count(int64(len(v.Findings))+v.MoreFindings, "violation")
 	case len(v.Unclear) > 0:
 		result = count(int64(len(v.Unclear))+v.MoreUnclear, "inconclusive case")
-	case len(v.Blind) > 0:
-		result = "no violations found, but the logs are incomplete"
+	case len(v.Gaps) > 0:
+		result = "inconclusive, because the logs are incomplete"
 	}
 	fmt.Fprintln(stdout, result)
 	switch {
 	case len(v.Findings) > 0:
 		return exit.Silent(exit.Failed)
-	case len(v.Unclear)+len(v.Blind) > 0:
+	case len(v.Unclear)+len(v.Gaps) > 0:
 		return exit.Silent(exit.Outage)
 	}
 	return err
@@ -133,8 +130,11 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 
 func printFindings(stdout io.Writer, all []locklog.Finding, more int64, title string) {
 	for _, f := range all {
-		fmt.Fprintf(stdout, "%s%v\n", title, f)
+		fmt.Fprint(stdout, title)
 		title = ""
+		for _, line := range f.Lines() {
+			fmt.Fprintln(stdout, view.Printable(line))
+		}
 	}
 	if more > 0 {
 		fmt.Fprintf(stdout, "and %d more\n", more)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,5 +57,34 @@ func TestCheckFindsOverlapInRunLogs(t *testing.T) {
 		if code, _, errs := call(t, c.args...); code != c.code || !strings.Contains(errs, c.want) {
 			t.Errorf("%q: exit code %d, %s", c.args, code, errs)
 		}
+	}
+}
+
+// writeLog writes a log in which the first of two holders is still active after the second has started.
+func writeLog(t *testing.T, holder, left string) string {
+	t.Helper()
+	const record = `{"time":"2026-01-01T00:00:0%dZ","level":"DEBUG","msg":"lock %s","key":"k","token":%d,"owner":"%[3]d","holder":"%s","left":%s}` + "\n"
+	path := filepath.Join(t.TempDir(), "log")
+	log := fmt.Sprintf(record, 0, "acquired", 1, holder, left) + fmt.Sprintf(record, 1, "acquired", 2, "b", "9000000000") +
+		fmt.Sprintf(record, 2, "released", 1, holder, left)
+	if err := os.WriteFile(path, []byte(log), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestCheckDoesNotPassRecordsThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	code, out, errs := call(t, "check", writeLog(t, "a", "14.8"))
+	if code != 69 || !strings.Contains(out, "inconclusive") || !strings.Contains(errs, "log:1: ") || !strings.Contains(errs, "slog.JSONHandler") {
+		t.Errorf("exit code %d\n%s%s", code, out, errs)
+	}
+}
+
+func TestCheckPrintsNoControlCharacters(t *testing.T) {
+	t.Parallel()
+	code, out, errs := call(t, "check", writeLog(t, `a\u001b[31m\nextra`, "9000000000"))
+	if code != 70 || !strings.Contains(out, "a?[31m?extra") {
+		t.Errorf("exit code %d\n%q%s", code, out, errs)
 	}
 }

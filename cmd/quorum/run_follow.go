@@ -66,12 +66,6 @@ func (w *fileWatcher) stop() {
 	w.running.Wait()
 }
 
-// hasOnly reports whether set is still the current set, and no membership change is configured.
-func (w *fileWatcher) hasOnly(set *storeSet) bool {
-	now := w.latest.Load()
-	return now.next == nil && now.set.locker == set.locker
-}
-
 func (r *runFlags) timing() job.Timing { return job.Timing{Margin: r.margin, Grace: r.grace} }
 
 // limitedTo returns the flags for a lease whose TTL is capped at the MaxTTL of a new set. It

@@ -81,13 +81,12 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 // then close the session. The file of --log stays open until the process exits.
 func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileWatcher, error) {
 	options := r.lockerOptions()
-	var log *slog.Logger
 	if r.log != "" {
 		file, err := os.OpenFile(r.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 		if err != nil {
 			return nil, nil, exit.Usagef("--log: %v", err)
 		}
-		log = slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		log := slog.New(slog.NewJSONHandler(&eventLog{file: file, stderr: stderr}, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		options = append(options, quorum.Log(log))
 	}
 	r.stores.ttl = r.ttl
@@ -95,7 +94,7 @@ func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session, *fileW
 	if err != nil {
 		return nil, nil, err
 	}
-	s.log, s.sources = log, r.stores.Sources(r.stores.next)
+	s.sources = r.stores.Sources(r.stores.next)
 	watcher, err := r.watchFiles(ctx, s)
 	if err != nil {
 		s.close(ctx)

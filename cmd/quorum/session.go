@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/url"
 	"os"
 	"slices"
@@ -131,7 +130,6 @@ type session struct {
 	options    []quorum.Option  // of each set's Locker, except the call limits
 	sources    storeset.Sources // only in quorum run and quorum acquire
 	reporter   *reporter
-	log        *slog.Logger   // of --log, or nil
 	background sync.WaitGroup // background queries made while the child process runs
 	closeLimit time.Duration
 	callLimit  time.Duration // 0 selects the default

@@ -17,7 +17,7 @@ type Verdict struct {
 	// Findings are certain violations, most severe first: concurrent holders or a fencing token
 	// that is too low. Only the most severe is reported for each pair of leases.
 	Findings []Finding
-	// Unclear lists overlaps in which the first holder may already have exited or lost the lock,
+	// Unclear lists overlaps in which the first holder may already have exited or been released,
 	// because no later line shows it holding the lock.
 	Unclear []Finding
 	// MoreFindings and MoreUnclear count the cases that did not fit in those lists.
@@ -31,8 +31,7 @@ type Verdict struct {
 	Late   int
 	LateBy time.Duration
 
-	Blind    []string // files that lack most holders, and why
-	Notes    []Note   // individual lines that are missing or invalid
+	Gaps     []Gap // if there are any, the absence of findings proves nothing
 	Holdings int
 	Names    int
 	From, To time.Time // times of the first and last lines about a held lock
@@ -62,21 +61,9 @@ type Holder struct {
 // Judge checks the logs for concurrent holders. skew is the maximum clock skew between machines;
 // shorter overlaps are not findings.
 func (l *Logs) Judge(skew time.Duration) *Verdict {
-	v := &Verdict{Notes: slices.Clone(l.notes)}
+	v := &Verdict{Gaps: slices.Clone(l.gaps)}
 	if l.from != 0 {
 		v.From, v.To = time.Unix(0, l.from), time.Unix(0, l.to)
-	}
-	for _, f := range l.files {
-		switch {
-		case f.text:
-			v.Blind = append(v.Blind, f.name+": ignoring lines written by slog.TextHandler; log with slog.JSONHandler instead")
-		case f.unread > 0:
-			v.Blind = append(v.Blind, fmt.Sprintf("%s:%d: cannot read a lock event; each must be one line of slog.JSONHandler output", f.name, f.unread))
-		case f.content && f.events == 0 && !f.showsOnlyWaiting():
-			v.Blind = append(v.Blind, f.name+": no lock events found; log with slog.JSONHandler at level debug, or omit the file if its process took no locks")
-		case f.acquired > 0 && !f.debug:
-			v.Blind = append(v.Blind, f.name+": no debug-level records found, so most acquisitions are missing")
-		}
 	}
 	keys := map[string][]*leaseLog{}
 	for id, lease := range l.leases {
@@ -133,17 +120,18 @@ func (f Finding) summary() string {
 
 const clockFormat = "15:04:05.000"
 
-// String describes the finding in three lines.
-func (f Finding) String() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s  %q: %s", f.At.UTC().Format("2006-01-02 "+clockFormat), f.Key, f.summary())
+func (f Finding) String() string { return strings.Join(f.Lines(), "\n") }
+
+// Lines describes the finding and its two holders. The lines contain unfiltered text from the logs.
+func (f Finding) Lines() []string {
+	lines := []string{fmt.Sprintf("%s  %q: %s", f.At.UTC().Format("2006-01-02 "+clockFormat), f.Key, f.summary())}
 	for _, h := range f.Holders {
 		label := cmp.Or(h.Label, "an unknown holder")
 		if h.Shared {
 			label += " (shared)"
 		}
-		fmt.Fprintf(&b, "\n  token %d, %s, %s to %s (%v to %v: %s)", h.Token, label, h.Since.UTC().Format(clockFormat), h.Until.UTC().Format(clockFormat),
-			h.From, h.Last, h.Ended)
+		lines = append(lines, fmt.Sprintf("  token %d, %s, %s to %s (%v to %v: %s)",
+			h.Token, label, h.Since.UTC().Format(clockFormat), h.Until.UTC().Format(clockFormat), h.From, h.Last, h.Ended))
 	}
-	return b.String()
+	return lines
 }

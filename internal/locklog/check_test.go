@@ -45,7 +45,7 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		certain string // the violated checks at a skew of 100 ms
 		unclear int
 		close   int
-		notes   int
+		gaps    int
 		leases  int
 	}{
 		{"one after another", line(0, got, 1, byA) + line(1000, released, 1, "") + line(1001, got, 2, byB) + line(2000, released, 2, ""), "", 0, 0, 0, 2},
@@ -76,11 +76,14 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 			line(3000, "lock handed over", 1, "") + elsewhere, "", 0, 0, 0, 2},
 		{"released elsewhere, but renewed during another lease", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver + elsewhere,
 			"exclusion", 0, 0, 0, 2},
-		{"has a handle, but its vote was deleted", withHandle + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
-		{"has a handle, but its vote was deleted before a reader", withHandle + line(1000, got, 2, byB+`,"mode":"shared"`) +
-			loss(quorum.LostQuorum.String()+": no votes"), "sharing", 0, 0, 0, 2},
-		{"has a handle, but a store was wiped", withHandle + line(1000, got, 1<<26, byB) + takenOver, "exclusion", 0, 0, 0, 2},
-		{"has a handle, but was forced", withHandle + line(1000, got, 2, byB) + loss("forced by B"), "exclusion", 0, 0, 0, 2},
+		{"has a handle, and notices a loss", withHandle + line(1000, got, 2, byB) + takenOver, "", 1, 0, 0, 2},
+		{"has a handle, and notices a loss after a reader", withHandle + line(1000, got, 2, byB+`,"mode":"shared"`) +
+			loss(quorum.LostQuorum.String()+": no votes"), "", 1, 0, 0, 2},
+		{"has a handle, and ends without a renewal", withHandle + line(1000, got, 2, byB) + loss(quorum.LostMaxHold.String()), "", 1, 0, 0, 2},
+		{"has a handle, and is abandoned", withHandle + line(1000, got, 2, byB) + line(3000, "lock handed over", 1, ""), "", 1, 0, 0, 2},
+		{"has a handle, and renews within the skew", withHandle + line(1000, got, 2, byB) + line(1050, renewed, 1, "") + takenOver, "", 1, 0, 0, 2},
+		{"has a handle, and renews during another lease", withHandle + line(1000, got, 2, byB) + line(2000, renewed, 1, "") + takenOver,
+			"exclusion", 0, 0, 0, 2},
 		{"taken over without a handle", line(0, got, 1, byA) + line(1000, got, 2, byB) + takenOver, "exclusion", 0, 0, 0, 2},
 		{"a reader overlaps a writer", line(0, got, 5, byA) + line(1000, got, 6, byB+`,"mode":"shared"`) + line(2000, released, 5, ""), "sharing", 0, 0, 0, 2},
 		{"readers", line(0, got, 5, byA+`,"mode":"shared"`) + line(1000, got, 5, byB+`,"mode":"shared","owner":"x"`) + line(2000, released, 5, `,"mode":"shared"`) +
@@ -88,6 +91,7 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"released before it began", line(1000, got, 1, byA) + line(1000, released, 1, `,"releasing":5000000`), "", 0, 0, 0, 1},
 		{"a file given twice", strings.Repeat(line(0, got, 1, byA)+line(1000, released, 1, ""), 2), "", 0, 0, 0, 1},
 		{"no debug records", strings.ReplaceAll(line(0, got, 1, byA), "DEBUG", "INFO"), "", 0, 0, 1, 1},
+		{"only a loss at error level", strings.ReplaceAll(line(0, lost, 1, ""), "DEBUG", "ERROR"), "", 0, 0, 1, 1},
 		{"dropped records", line(0, got, 1, byA+`,"missed":3`), "", 0, 0, 1, 1},
 		{"unrelated lines", `{"time":"x","msg":"token lock"}` + "\nlock {\n" + `{"msg":"lock store failed","store":"a"}` + "\n", "", 0, 0, 1, 0},
 	} {
@@ -104,7 +108,7 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 			slices.Sort(checks)
 			want := strings.Fields(c.certain)
 			slices.Sort(want)
-			if !slices.Equal(checks, want) || len(v.Unclear) != c.unclear || v.Close != c.close || len(v.Notes)+len(v.Blind) != c.notes || v.Holdings != c.leases {
+			if !slices.Equal(checks, want) || len(v.Unclear) != c.unclear || v.Close != c.close || len(v.Gaps) != c.gaps || v.Holdings != c.leases {
 				t.Errorf("unexpected verdict: %+v", v)
 			}
 		})
@@ -121,6 +125,13 @@ func TestPausedJobIsReportedAsLate(t *testing.T) {
 	}
 	if v := logs.Judge(100 * time.Millisecond); v.Late != 1 || v.LateBy != 2990*time.Millisecond {
 		t.Errorf("Late = %d, LateBy = %v; want 1, 2.99s", v.Late, v.LateBy)
+	}
+}
+
+func TestReleaseFromElsewhereIsNotReportedAsALateJob(t *testing.T) {
+	v := judge(t, line(0, "lock acquired", 1, byA)+line(1, "lock handed over", 1, "")+line(1000, "lock acquired", 2, byB)+line(3000, "lock lost", 1, ""))
+	if v.Late != 0 || len(v.Unclear) != 1 {
+		t.Errorf("unexpected verdict: %+v", v)
 	}
 }
 
@@ -208,7 +219,7 @@ func TestCorrectLogsHaveNoFindings(t *testing.T) {
 		mustAcquire(t, locks[0], "modes", quorum.NoRenew()) // expires without a release
 		mustAcquire(t, locks[1], "modes")                   // released by Close
 	})
-	if len(v.Findings)+len(v.Unclear)+len(v.Notes)+v.Close != 0 {
+	if len(v.Findings)+len(v.Unclear)+len(v.Gaps)+v.Close != 0 {
 		t.Errorf("unexpected verdict: %+v", v)
 	}
 	if v.Names != 2 || v.Holdings != 23 {

@@ -10,45 +10,26 @@ import (
 
 // Logs are the logs of several processes. The zero value is empty.
 type Logs struct {
-	files    []*file
 	leases   map[leaseID]*leaseLog
 	interned map[string]string // interned labels and keys
-	notes    []Note
+	gaps     []Gap
 	from     int64 // the time of the first event of a lock, and of the last one
 	to       int64
 }
 
-// Note describes a problem with a line that limits the verdict.
-type Note struct {
-	Place
-	Text string
-	More int // number of further lines in the file with the same problem
+// Gap is a part of a log that is missing or unreadable, and could hide a violation.
+type Gap struct {
+	Place        // Line is 0 for a whole file
+	Text  string // the problem and its remedy
+	More  int    // number of further records in the file with the same problem
 }
 
-func (n Note) String() string {
-	if n.More > 0 {
-		return fmt.Sprintf("%v: %s (and %d more like this)", n.Place, n.Text, n.More)
+func (g Gap) String() string {
+	if g.More > 0 {
+		return fmt.Sprintf("%v: %s (and %d more like this)", g.Place, g.Text, g.More)
 	}
-	return fmt.Sprintf("%v: %s", n.Place, n.Text)
+	return fmt.Sprintf("%v: %s", g.Place, g.Text)
 }
-
-// file summarizes the contents of a log file.
-type file struct {
-	name     string
-	acquired int
-	debug    bool // the file has debug-level records
-	text     bool // the file has lines in the format of slog.TextHandler
-	content  bool // the file has a line that is not blank
-	waiter   bool // the file has records of acquisitions that waited or failed
-	events   int  // events of held locks that were read
-	unread   int  // the first line with an event that could not be read, or 0
-}
-
-func (f *file) markUnread(at Place) { f.unread = cmp.Or(f.unread, at.Line) }
-
-// showsOnlyWaiting reports whether a file without events is complete: its process tried to acquire a
-// lock, and at debug level it would have logged a success.
-func (f *file) showsOnlyWaiting() bool { return f.waiter && f.debug }
 
 // eventKind is the kind of event that a line reports.
 type eventKind uint8
@@ -105,19 +86,18 @@ type leaseLog struct {
 	confirmed int64 // the last acquisition or successful renewal; 0 if unknown
 }
 
-func (l *Logs) note(at Place, text string) {
-	for i := range l.notes {
-		if n := &l.notes[i]; n.File == at.File && n.Text == text {
-			n.More++
+func (l *Logs) addGap(at Place, text string) {
+	for i := range l.gaps {
+		if g := &l.gaps[i]; g.File == at.File && g.Text == text {
+			g.More++
 			return
 		}
 	}
-	l.notes = append(l.notes, Note{at, text, 0})
+	l.gaps = append(l.gaps, Gap{at, text, 0})
 }
 
 // add adds a line about a lock. left is how long the lock would be held without a renewal.
-func (l *Logs) add(f *file, id leaseID, m event, left time.Duration) {
-	f.events++
+func (l *Logs) add(id leaseID, m event, left time.Duration) {
 	if l.from == 0 || m.at < l.from {
 		l.from = m.at
 	}
@@ -134,9 +114,6 @@ func (l *Logs) add(f *file, id leaseID, m event, left time.Duration) {
 	isEarlier := lease.seen != nil && m.at < lease.seen.at
 	if m.kind != eventAcquired && (isFirstRead || isEarlier) {
 		lease.seen = &m
-	}
-	if m.kind == eventAcquired {
-		f.acquired++
 	}
 	if m.kind == eventAcquired || strings.HasPrefix(m.message, "lock renewed") {
 		lease.confirmed = max(lease.confirmed, m.at)
@@ -203,7 +180,18 @@ func (l *leaseLog) spans(key string) []span {
 		last.certainUntil = last.latest().at
 		last.possibleUntil = max(last.certainUntil, l.until)
 	}
+	all[len(all)-1].allowForReleaseElsewhere()
 	return all
+}
+
+// allowForReleaseElsewhere shortens the certain part of a lease that has a handle. Any process can release
+// such a lease, and the holder notices only at its next renewal. For example, quorum acquire renews at 0 s,
+// another machine releases at 1 s, a successor starts at 2 s, and quorum acquire logs a loss at 5 s. A real
+// overlap leaves the same log, so the time after the last renewal is unclear.
+func (s *span) allowForReleaseElsewhere() {
+	if i := slices.IndexFunc(s.events, func(m event) bool { return m.kind == eventHandedOff }); i >= 0 {
+		s.certainUntil = min(s.certainUntil, max(s.from.at, s.events[i].at, s.confirmed))
+	}
 }
 
 // backdated moves the first line of a lease whose acquisition is missing to the start of the lease,

@@ -34,7 +34,9 @@ func (v *Verdict) checkLock(all []span, skew time.Duration) {
 		}
 	}
 	for i := 1; i < len(all); i++ {
-		if late := time.Duration(all[i-1].to.at - all[i].from.at); strings.HasPrefix(all[i-1].to.message, "lock lost") && late > skew {
+		first, next := &all[i-1], all[i].from.at
+		isUnclear := first.certainUntil-c.skew <= next && next < first.possibleUntil-c.skew
+		if late := time.Duration(first.to.at - next); strings.HasPrefix(first.to.message, "lock lost") && late > skew && !isUnclear {
 			v.Late++
 			v.LateBy = max(v.LateBy, late)
 		}
@@ -57,7 +59,7 @@ func (c *lockCheck) checkTokens() {
 			continue
 		}
 		c.badTokens[p] = true
-		if overlap > 0 {
+		if mayExceedSkew := c.all[p.second].from.at < c.all[p.first].possibleUntil-c.skew; overlap > 0 && !mayExceedSkew {
 			c.Close-- // checkSuccessors counts the pair, but it is not ignored
 		}
 		c.MoreFindings++
@@ -72,8 +74,8 @@ func (c *lockCheck) checkSuccessors(i int) {
 	for _, others := range c.conflicting(s) {
 		start, _ := slices.BinarySearch(others, i+1)
 		certain, rest := c.splitAt(others[start:], s.certainUntil-c.skew)
-		withinSkew, rest := c.splitAt(rest, s.certainUntil)
-		possible, _ := c.splitAt(rest, s.possibleUntil-c.skew)
+		possible, rest := c.splitAt(rest, s.possibleUntil-c.skew)
+		withinSkew, _ := c.splitAt(rest, s.certainUntil)
 
 		c.MoreFindings += int64(len(certain))
 		for _, j := range certain {

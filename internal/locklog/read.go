@@ -4,23 +4,26 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
-	"time"
 )
 
 const (
-	// maxLine is the number of bytes examined per line. Lines about locks are far shorter.
-	maxLine = 1 << 20
+	// maxLine is the length at which reading stops. Lines about locks are far shorter.
+	maxLine = 16 << 20
 	// maxParseFailures is the number of braces that may fail to start an object before the rest of a line
 	// is skipped. Each one costs a scan of the remainder.
 	maxParseFailures = 100
+	// maxDepth is the deepest nesting at which a wrapped record is read. Each level costs another scan.
+	maxDepth = 8
 )
+
+const unreadableRecord = "cannot read a lock record; each must be a complete line from slog.JSONHandler, " +
+	"with its default field names and units; change the logger, or remove the line if it is truncated"
 
 // Place is a line in a file.
 type Place struct {
@@ -28,77 +31,137 @@ type Place struct {
 	Line int
 }
 
-func (p Place) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) }
+func (p Place) String() string {
+	if p.Line == 0 {
+		return p.File
+	}
+	return fmt.Sprintf("%s:%d", p.File, p.Line)
+}
 
-// Read adds the lines of the named log, which may be gzip-compressed. An error identifies the
-// first line that could not be read. Invalid lines are noted in the [Verdict].
+// Read adds the lines of the named log, which may be gzip-compressed. It fails only if r fails or the
+// compressed data is corrupt. Content that it cannot read is reported in [Verdict.Gaps].
 func (l *Logs) Read(name string, r io.Reader) error {
-	in := bufio.NewReaderSize(r, 1<<16)
-	if start, _ := in.Peek(2); len(start) == 2 && start[0] == 0x1f && start[1] == 0x8b {
-		unpacked, err := gzip.NewReader(in)
+	buffered := bufio.NewReader(r)
+	r = buffered
+	if start, _ := buffered.Peek(2); string(start) == "\x1f\x8b" {
+		unpacked, err := gzip.NewReader(buffered)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		in = bufio.NewReaderSize(unpacked, 1<<16)
+		r = unpacked
 	}
-	if start, _ := in.Peek(4); len(start) == 4 {
-		if format := detectBinaryFormat(start); format != "" {
-			return fmt.Errorf("%s: expected UTF-8 text, found %s", name, format)
-		}
+	f := &fileReader{logs: l, at: Place{name, 1}}
+	lines := bufio.NewScanner(r)
+	lines.Buffer(make([]byte, 1<<16), maxLine)
+	for ; lines.Scan(); f.at.Line++ {
+		f.hasContent = f.hasContent || len(bytes.TrimSpace(lines.Bytes())) > 0
+		f.readText(lines.Bytes(), 0)
 	}
-	f := &file{name: name}
-	l.files = append(l.files, f)
-	for at := (Place{name, 1}); ; at.Line++ {
-		line, skipped, err := readLine(in)
-		if len(bytes.TrimSpace(line)) > 0 {
-			f.content = true
-			l.readLine(f, at, line)
+	switch err := lines.Err(); {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		l.addGap(f.at, "the compressed file is truncated; check it again when it is complete")
+	case errors.Is(err, bufio.ErrTooLong):
+		l.addGap(f.at, fmt.Sprintf("cannot read past a line of more than %d MiB; remove that line", maxLine>>20))
+	case err != nil:
+		return fmt.Errorf("%v: %w", f.at, err)
+	case f.hasContent && f.events == 0 && f.unreadable == 0 && !f.showsOnlyWaiting():
+		l.addGap(Place{File: name}, "no lock records found; pass UTF-8 text, plain or gzipped, from slog.JSONHandler at debug level, "+
+			"or omit the file if its process took no locks")
+	case f.events > 0 && !f.hasDebug:
+		l.addGap(Place{File: name}, "no debug-level records found, so most acquisitions are missing; log at debug level")
+	}
+	return nil
+}
+
+// fileReader finds the records in one file.
+type fileReader struct {
+	logs       *Logs
+	at         Place
+	events     int  // records about held locks that were read
+	unreadable int  // such records that could not be read
+	hasContent bool // the file has a line that is not blank
+	hasDebug   bool // the file has debug-level records
+	hasWaiter  bool // the file has records of acquisitions that waited or failed
+}
+
+// showsOnlyWaiting reports whether a file without events is complete: its process tried to acquire a
+// lock, and at debug level it would have logged a success.
+func (f *fileReader) showsOnlyWaiting() bool { return f.hasWaiter && f.hasDebug }
+
+func (f *fileReader) reportUnreadable() {
+	f.unreadable++
+	f.logs.addGap(f.at, unreadableRecord)
+}
+
+// readText reads the JSON objects in a line, or in a string that wraps a line. The text around them may
+// be a prefix, as added by container runtimes, or what is left of a truncated record.
+func (f *fileReader) readText(text []byte, depth int) {
+	if !bytes.Contains(text, []byte("lock ")) && !bytes.Contains(text, []byte("owner")) {
+		return
+	}
+	var other []byte
+	for failures := 0; failures < maxParseFailures; {
+		start := bytes.IndexByte(text, '{')
+		if start < 0 {
+			break
 		}
-		if skipped {
-			f.markUnread(at)
+		object, err := newDecoder(text[start:]).ReadValue()
+		if err != nil {
+			other, text = append(other, text[:start+1]...), text[start+1:]
+			failures++
+			continue
 		}
-		switch {
-		case err == io.EOF:
-			return nil
-		case errors.Is(err, io.ErrUnexpectedEOF): // a compressed file that is truncated or still being written
-			l.note(at, "the file is truncated")
-			return nil
-		case err != nil:
-			return fmt.Errorf("%v: %w", at, err)
-		}
+		other, text = append(other, text[:start]...), text[start+len(object):]
+		f.readValue(object, depth)
+	}
+	if other = append(other, text...); mentionsEvent(other) || isPartOfRecord(other) {
+		f.reportUnreadable()
 	}
 }
 
-// detectBinaryFormat identifies a binary file format by its first bytes.
-func detectBinaryFormat(start []byte) string {
-	for _, f := range []struct{ magic, name string }{
-		{"\xff\xfe", "UTF-16 text"}, {"\xfe\xff", "UTF-16 text"}, {"\x28\xb5\x2f\xfd", "zstd-compressed data"},
-		{"BZh", "bzip2-compressed data"}, {"\xfd7zX", "xz-compressed data"}, {"PK\x03\x04", "a ZIP archive"},
-	} {
-		if bytes.HasPrefix(start, []byte(f.magic)) {
-			return f.name
+// readValue reads the records in a JSON value. Collectors such as Docker and journald wrap a record in a
+// field of their own record, as a string or as an object.
+func (f *fileReader) readValue(value jsontext.Value, depth int) {
+	if value.Kind() == '{' && f.readRecord(value) {
+		return
+	}
+	found := f.events + f.unreadable
+	switch {
+	case depth == maxDepth:
+	case value.Kind() == '"':
+		text, _ := jsontext.AppendUnquote(nil, value) // it replaces invalid UTF-8
+		f.readText(text, depth+1)
+	default:
+		for _, child := range children(value) {
+			f.readValue(child, depth+1)
 		}
 	}
-	return ""
+	if foundNothing := f.events+f.unreadable == found; foundNothing && mentionsEvent(value) {
+		f.reportUnreadable()
+	}
 }
 
-// readLine returns at most maxLine bytes of the next line. skipped reports whether the rest
-// mentions a lock event.
-func readLine(in *bufio.Reader) (line []byte, skipped bool, err error) {
+// children returns the elements of an array, or the names and values of an object.
+func children(value jsontext.Value) (all []jsontext.Value) {
+	decoder := newDecoder(value)
+	_, _ = decoder.ReadToken() // the opening bracket
 	for {
-		part, err := in.ReadSlice('\n')
-		if err != bufio.ErrBufferFull && line == nil {
-			return part, false, err
+		child, err := decoder.ReadValue()
+		if err != nil { // the closing bracket
+			return all
 		}
-		fits := min(len(part), maxLine-len(line))
-		line, skipped = append(line, part[:fits]...), skipped || mentionsEvent(part[fits:])
-		if err != bufio.ErrBufferFull {
-			return line, skipped, err
-		}
+		all = append(all, child.Clone())
 	}
 }
 
-// mentionsEvent reports whether text looks like a lock event, in any format.
+// lenient accepts a name that Logger.With has repeated, and text that a collector has cut inside a character.
+var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
+func newDecoder(text []byte) *jsontext.Decoder {
+	return jsontext.NewDecoder(bytes.NewBuffer(text), lenient)
+}
+
+// mentionsEvent reports whether text looks like a record about a held lock, in any format.
 func mentionsEvent(text []byte) bool {
 	if !bytes.Contains(text, []byte("token")) || !bytes.Contains(text, []byte("owner")) {
 		return false
@@ -111,169 +174,8 @@ func mentionsEvent(text []byte) bool {
 	return false
 }
 
-// readLine reads the lock events in a line and returns the number of log records in it. The line
-// may have a prefix, as added by container runtimes, or start with the rest of a truncated line.
-func (l *Logs) readLine(f *file, at Place, line []byte) int {
-	if !bytes.Contains(line, []byte(`lock `)) && !bytes.Contains(line, []byte(`token`)) {
-		return 0
-	}
-	events := f.events
-	objects, broken := 0, 0
-	for rest := line; broken < maxParseFailures; {
-		start := bytes.IndexByte(rest, '{')
-		if start < 0 {
-			break
-		}
-		rest = rest[start:]
-		var object map[string]any
-		decoder := json.NewDecoder(bytes.NewReader(rest))
-		if decoder.Decode(&object) != nil {
-			rest = rest[1:]
-			broken++
-			continue
-		}
-		rest = rest[decoder.InputOffset():]
-		objects += l.readValue(f, at, object)
-	}
-	truncated := broken > 0 || bytes.Count(line, []byte("}")) > bytes.Count(line, []byte("{"))
-	switch {
-	case bytes.Contains(line, []byte(`msg="lock `)):
-		f.text = true
-	case f.events == events && !truncated && mentionsEvent(line):
-		f.markUnread(at)
-	case bytes.Count(line, []byte(`{"time"`)) > objects || (objects == 0 && bytes.Contains(line, []byte(`"token":`))):
-		l.note(at, "ignoring an incomplete record")
-	}
-	return objects
-}
-
-// readValue reads the log records in a JSON value and returns their number. Collectors such as
-// Docker and journald wrap a record in a field of their own record, as a string or as an object.
-func (l *Logs) readValue(f *file, at Place, value any) (records int) {
-	switch value := value.(type) {
-	case string:
-		if strings.Contains(value, `{"`) || strings.Contains(value, `"lock `) || strings.Contains(value, `"token":`) {
-			return l.readLine(f, at, []byte(value))
-		}
-	case []any:
-		for _, element := range value {
-			records += l.readValue(f, at, element)
-		}
-	case map[string]any:
-		events := f.events
-		if l.readObject(f, at, value) {
-			records++
-		}
-		if f.events == events {
-			for _, name := range slices.Sorted(maps.Keys(value)) {
-				records += l.readValue(f, at, value[name])
-			}
-		}
-	}
-	return records
-}
-
-// readObject reports whether the object is a log record, and adds its lock event, if any.
-func (l *Logs) readObject(f *file, at Place, object map[string]any) bool {
-	message, ok := firstField(object, "msg", "message").(string)
-	if !ok {
-		return false
-	}
-	if missed, _ := object["missed"].(float64); missed > 0 && strings.HasPrefix(message, "lock ") {
-		l.note(at, fmt.Sprintf("%.0f earlier records were dropped because the log was blocked", missed))
-	}
-	fields := object
-	if object["key"] == nil { // the attributes may be in a group
-		for _, v := range object {
-			if group, ok := v.(map[string]any); ok && group["key"] != nil {
-				fields = group
-			}
-		}
-	}
-	if level, _ := object["level"].(string); strings.EqualFold(level, "debug") {
-		f.debug = true
-	}
-	kind, known := messages[message]
-	if !known {
-		waitsForLock := strings.HasPrefix(message, "waiting for ") && fields["key"] != nil
-		if waitsForLock || message == "lock not acquired" {
-			f.waiter = true
-		}
-		return true
-	}
-	m := event{Place: at, kind: kind, message: l.intern(message), shared: fields["mode"] == "shared"}
-	m.elsewhere = kind == eventEnded && fields["elsewhere"] == true
-	var id leaseID
-	key, _ := fields["key"].(string)
-	id.key = l.intern(key)
-	id.owner, _ = fields["owner"].(string)
-	holder, _ := fields["holder"].(string)
-	m.holder = l.intern(holder)
-	m.errorText, _ = fields["error"].(string)
-	token, _ := fields["token"].(float64) // at most 53 bits
-	m.token = int64(token)
-	m.at, ok = parseTime(firstField(object, "time", "ts", "timestamp", "@timestamp"))
-	switch {
-	case !ok:
-		l.note(at, "ignoring a record without a timestamp")
-		return true
-	case id.key == "" || id.owner == "" || m.token == 0:
-		l.note(at, "ignoring a record without a key, owner or token")
-		return true
-	}
-	if kind == eventAcquired {
-		m.requestedAt = m.at - int64(parseDuration(fields["waited"]))
-	}
-	if held := parseDuration(fields["held"]); held > 0 {
-		rounding := min(held/200, time.Second/2) // the log has three digits, or whole seconds
-		m.heldSince = m.at - int64(held-rounding)
-	}
-	m.at -= int64(parseDuration(fields["releasing"]))
-	l.add(f, id, m, parseDuration(fields["left"]))
-	return true
-}
-
-// intern interns s, because the same few strings occur in every line.
-func (l *Logs) intern(s string) string {
-	if interned, ok := l.interned[s]; ok {
-		return interned
-	}
-	if l.interned == nil {
-		l.interned = map[string]string{}
-	}
-	l.interned[s] = s
-	return s
-}
-
-func firstField(object map[string]any, names ...string) any {
-	for _, name := range names {
-		if v := object[name]; v != nil {
-			return v
-		}
-	}
-	return nil
-}
-
-// parseDuration parses a duration given in nanoseconds, as slog writes it, or as text.
-func parseDuration(v any) time.Duration {
-	switch v := v.(type) {
-	case float64:
-		return time.Duration(v)
-	case string:
-		d, _ := time.ParseDuration(v)
-		return d
-	}
-	return 0
-}
-
-// parseTime reads a time as text or as a number of seconds, and returns its Unix time in nanoseconds.
-func parseTime(v any) (at int64, ok bool) {
-	switch v := v.(type) {
-	case string:
-		t, err := time.Parse(time.RFC3339Nano, v)
-		return t.UnixNano(), err == nil
-	case float64:
-		return int64(v * 1e9), v > 0
-	}
-	return 0, false
+// isPartOfRecord reports whether text looks like the start or the end of a truncated lock record.
+func isPartOfRecord(text []byte) bool {
+	s := string(text)
+	return strings.Contains(s, `"msg":"lock `) || (strings.Contains(s, `"token":`) && strings.Contains(s, `"owner":`))
 }

@@ -33,16 +33,18 @@ func TestReadAcceptsCommonLogFormats(t *testing.T) {
 		{"plain", a + b, ""},
 		{"from Windows", "\ufeff" + strings.ReplaceAll(a+b, "\n", "\r\n"), ""},
 		{"compressed", packed.String(), ""},
-		{"compressed and truncated", packed.String()[:packed.Len()-8], "log:4: the file is truncated"},
+		{"compressed and truncated", packed.String()[:packed.Len()-8], "log:4: the compressed file is truncated"},
 		{"from Docker", docker(a + b), ""},
 		{"from Kubernetes", "2026-01-01T00:00:00.1Z stdout F " + a + "2026-01-01T00:00:00.1Z stdout F " + b, ""},
 		{"in a group", strings.NewReplacer(`"key"`, `"locks":{"key"`, "}\n", "}}\n").Replace(a + b), ""},
+		{"with a repeated attribute", strings.ReplaceAll(a+b, `"key"`, `"owner":"payments","key"`), ""},
+		{"with the application's own records", a + b + `{"level":"INFO","msg":"lock acquired","key":"k","token":1}`, ""},
 		{"two records on one line", strings.ReplaceAll(a+b, "\n", ""), ""},
-		{"truncated at the end", a + b + a[:110], "log:4: ignoring an incomplete record"},
-		{"truncated at the start", a[50:] + a + b, "log:1: ignoring an incomplete record"},
-		{"interleaved records", a[:70] + a + b, "log:1: ignoring an incomplete record"},
+		{"truncated at the end", a + b + a[:110], "log:4: cannot read a lock record"},
+		{"truncated at the start", a[50:] + a + b, "log:1: cannot read a lock record"},
+		{"interleaved records", a[:70] + a + b, "log:1: cannot read a lock record"},
 		{"a very long line", strings.Repeat("x", 3<<20) + "\n" + a + b, ""},
-		{"mixed with text records", a + b + `time=2026-01-01T00:00:00Z level=DEBUG msg="lock acquired" key=k token=1` + "\n", "slog.JSONHandler"},
+		{"mixed with text records", a + b + `time=2026-01-01T00:00:00Z level=DEBUG msg="lock acquired" key=k token=1 owner=1` + "\n", "slog.JSONHandler"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var logs locklog.Logs
@@ -50,17 +52,14 @@ func TestReadAcceptsCommonLogFormats(t *testing.T) {
 				t.Fatal(err)
 			}
 			v := logs.Judge(0)
-			notes := fmt.Sprint(v.Notes, v.Blind)
-			if len(v.Findings) != 1 || (c.note == "") != (len(v.Notes)+len(v.Blind) == 0) || !strings.Contains(notes, c.note) {
+			notes := fmt.Sprint(v.Gaps)
+			if len(v.Findings) != 1 || (c.note == "") != (len(v.Gaps) == 0) || !strings.Contains(notes, c.note) {
 				t.Errorf("unexpected verdict: %+v", v)
 			}
 		})
 	}
-	for text, want := range map[string]string{"\xff\xfet\x00": "UTF-16", "\x28\xb5\x2f\xfd": "zstd", "\x1f\x8bnonsense..": "gzip"} {
-		var logs locklog.Logs
-		if err := logs.Read("log", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "log") {
-			t.Errorf("%q: %v", text, err)
-		}
+	if err := new(locklog.Logs).Read("log", strings.NewReader("\x1f\x8bnonsense..")); err == nil || !strings.HasPrefix(err.Error(), "log: gzip") {
+		t.Errorf("corrupt compressed data: %v", err)
 	}
 }
 
@@ -111,7 +110,7 @@ func TestWrappedRecordsAreRead(t *testing.T) {
 		if err := logs.Read("log", strings.NewReader(text.String())); err != nil {
 			t.Fatal(err)
 		}
-		if v := logs.Judge(0); len(v.Findings) != 1 || len(v.Notes)+len(v.Blind) > 0 {
+		if v := logs.Judge(0); len(v.Findings) != 1 || len(v.Gaps) > 0 {
 			t.Errorf("%s: %+v", wrapper, v)
 		}
 	}
@@ -128,16 +127,28 @@ func TestUnreadableFilesAreReported(t *testing.T) {
 		"encoded":                             {fmt.Sprintf("%x", record), true},
 		"indented":                            {strings.ReplaceAll(record, ",", ",\n"), true},
 		"unknown time field":                  {strings.Replace(record, `"time"`, `"when"`, 1), true},
+		"UTF-16":                              {"\xff\xfe" + strings.Join(strings.Split(record, ""), "\x00"), true},
+		"zap":                                 {record + `{"level":"debug","ts":1.7e9,"msg":"lock acquired","key":"k","token":2,"owner":"2","left":14.8}`, true},
+		"durations in seconds":                {record + line(0, "lock acquired", 2, `,"left":14.8`), true},
+		"durations in milliseconds":           {record + line(0, "lock acquired", 2, `,"left":14800`), true},
+		"durations as text":                   {record + line(0, "lock renewed", 1, `,"left":"14.8s"`), true},
+		"another time format":                 {record + strings.Replace(record, `Z"`, `+0000"`, 1), true},
+		"a redacted token":                    {record + strings.Replace(record, `"token":1`, `"token":"***"`, 1), true},
+		"truncated after the message":         {record + record[:strings.Index(record, `"key"`)], true},
+		"wrapped and truncated":               {record + fmt.Sprintf(`{"log":%q}`, record[:strings.Index(record, `"key"`)]), true},
+		"one of two wrapped records":          {`{"events":[` + strings.TrimSpace(record) + `,{"message":"lock lost","token":1,"owner":"1"}]}`, true},
+		"nested too deeply":                   {record + strings.Repeat(`{"a":`, 20) + strings.TrimSpace(record) + strings.Repeat("}", 20), true},
+		"dropped before a grouped record":     {record + `{"msg":"lock store failed","locks":{"store":"a","missed":2}}`, true},
 		"partly another format":               {record + "DEBUG lock acquired key=k token=2 owner=2\n", true},
 		"partly other field names":            {record + strings.Replace(record, `"msg"`, `"event"`, 1), true},
-		"partly beyond the line length limit": {record + strings.Repeat(" ", 2<<20) + record, true},
+		"partly beyond the line length limit": {record + strings.Repeat(" ", 16<<20) + record, true},
 	} {
 		var logs locklog.Logs
 		if err := logs.Read("b.log", strings.NewReader(tc.text)); err != nil {
 			t.Fatal(err)
 		}
-		if v := logs.Judge(0); strings.Contains(fmt.Sprint(v.Blind), "b.log") != tc.reported {
-			t.Errorf("%s: reported %q, want %v", name, v.Blind, tc.reported)
+		if v := logs.Judge(0); strings.Contains(fmt.Sprint(v.Gaps), "b.log") != tc.reported {
+			t.Errorf("%s: reported %q, want %v", name, v.Gaps, tc.reported)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func TestTransferLockIsCheckedSeparately(t *testing.T) {
 func TestSummaryNeedsOnlyAValidOwner(t *testing.T) {
 	owner := strings.Repeat("00", 15) + "0a"
 	data := `{"Version":1,"Key":"k","Owner":"` + owner + `","Attempt":2,"Token":7,"TTL":1000000000,"Set":18446744073709551615}`
-	want := Summary{Key: "k", Owner: core.ID{15: 0x0a}, Attempt: 2, TTL: time.Second, Set: 1<<64 - 1}
+	want := Summary{Key: "k", Owner: core.ID{15: 0x0a}, Attempt: 2, TTL: time.Second}
 	for _, c := range []struct {
 		name, from, to string
 		ok             bool
