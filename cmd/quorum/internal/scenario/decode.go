@@ -1,121 +1,94 @@
 package scenario
 
 import (
-	"encoding"
+	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
-	"reflect"
+	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v4"
 )
 
-// field is a YAML value and its path, such as faults[0].for. The library's decoder is not used for
-// collections, because its errors name Go types instead of fields.
-type field struct {
-	*yaml.Node
-	path string
-}
-
-func (f field) child(n *yaml.Node, suffix string) field {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+// decodeFile decodes a scenario without validating its values.
+func decodeFile(text []byte) (*File, error) {
+	// The library reads YAML 1.2, but accepts only the directive of 1.1.
+	root, err := onlyDocument(bytes.Replace(text, []byte("%YAML 1.2"), []byte("%YAML 1.1"), 1))
+	if err != nil {
+		return nil, withLine(err, text)
 	}
-	return field{n, strings.TrimPrefix(f.path+suffix, ".")}
+	if root == nil {
+		return nil, errors.New("the file is empty")
+	}
+	if err := new(complexity).add(root, nil); err != nil {
+		return nil, err
+	}
+	if err := normalize(root); err != nil {
+		return nil, err
+	}
+	f := &File{}
+	return f, withLine(root.Load(f, yaml.WithKnownFields()), text)
 }
 
-func (f field) errorf(format string, args ...any) error {
-	return fmt.Errorf("line %d: %s%w", f.Line, strings.TrimPrefix(f.path+": ", ": "), fmt.Errorf(format, args...))
+// onlyDocument returns the content of a YAML file, or nil if it has nothing but comments. It skips empty
+// documents, such as the one after a closing ---.
+func onlyDocument(text []byte) (root *yaml.Node, err error) {
+	for documents := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return nil, err
+		case document.Content[0].ShortTag() == "!!null":
+		case root != nil:
+			return nil, fmt.Errorf("line %d: multiple YAML documents are not supported; remove the --- separator", document.Content[0].Line)
+		default:
+			root = document.Content[0]
+		}
+	}
 }
 
-// decode stores the value in the variable that target points to. A null value leaves it unchanged.
-func (f field) decode(target any) error {
-	v := reflect.ValueOf(target).Elem()
-	custom, isCustom := target.(interface{ decode(field) error })
-	text, isText := target.(encoding.TextUnmarshaler)
+// withLine shortens the library's errors to the first one and its line. The library notices a missing
+// quote or bracket only later, so the message also says where the construct starts.
+func withLine(err error, text []byte) error {
+	first, ok := errors.AsType[*yaml.LoadError](err)
 	switch {
-	case isNull(f.Node):
-	case isCustom:
-		return custom.decode(f)
-	case v.Kind() == reflect.Pointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		return f.decode(v.Interface())
-	case v.Kind() == reflect.Struct:
-		return f.decodeStruct(v)
-	case v.Kind() == reflect.Slice:
-		return f.decodeSlice(v)
-	case f.Kind != yaml.ScalarNode:
-		return f.errorf("expected a single value, not a list or mapping")
-	case isText:
-		if err := text.UnmarshalText([]byte(f.Value)); err != nil {
-			return f.errorf("%w", err)
-		}
-	case v.Kind() == reflect.String:
-		v.SetString(f.Value)
-	case (&yaml.Node{Kind: yaml.ScalarNode, Value: f.Value}).Decode(target) == nil: // ignores quotes
-	case v.Kind() == reflect.Bool:
-		return f.errorf("%.64q is neither true nor false", f.Value)
-	default:
-		return f.errorf("%.64q is not a non-negative integer", f.Value)
-	}
-	return nil
-}
-
-func (f field) decodeSlice(v reflect.Value) error {
-	if f.Kind != yaml.SequenceNode {
-		return f.errorf("expected a list")
-	}
-	v.Set(reflect.MakeSlice(v.Type(), len(f.Content), len(f.Content)))
-	for i, n := range f.Content {
-		if err := f.child(n, fmt.Sprintf("[%d]", i)).decode(v.Index(i).Addr().Interface()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (f field) decodeStruct(v reflect.Value) error {
-	if f.Kind != yaml.MappingNode {
-		return f.errorf("expected a mapping of fields")
-	}
-	if err := f.decodeMerged(v); err != nil {
+	case !ok:
 		return err
+	case first.Stage == yaml.ReaderStage: // an invalid character has only an offset
+		return fmt.Errorf("line %d: %s", 1+bytes.Count(text[:min(first.Mark.Index, len(text))], []byte("\n")), first.Message)
+	case first.ContextMsg != "" && first.ContextMark.Line < first.Mark.Line:
+		return fmt.Errorf("line %d: %.150s %s that starts on line %d", first.Mark.Line, first.Message, first.ContextMsg, first.ContextMark.Line)
 	}
-	fields, lines := reflect.VisibleFields(v.Type()), map[string]int{}
-	for pair := range slices.Chunk(f.Content, 2) {
-		key := f.child(pair[0], "")
-		i := slices.IndexFunc(fields, func(s reflect.StructField) bool { return s.IsExported() && s.Tag.Get("yaml") == key.Value })
-		switch {
-		case key.Tag == "!!merge":
-			continue
-		case i < 0:
-			return key.errorf("unknown field %.64q", key.Value)
-		case lines[key.Value] > 0:
-			return key.errorf("field %q is already defined on line %d", key.Value, lines[key.Value])
-		}
-		lines[key.Value] = key.Line
-		v.Field(i).SetZero() // overrides a merged value
-		if err := f.child(pair[1], "."+key.Value).decode(v.Field(i).Addr().Interface()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return fmt.Errorf("line %d: %.150s", first.Mark.Line, first.Message)
 }
 
-// decodeMerged decodes the mappings that a mapping includes with the key "<<".
-func (f field) decodeMerged(v reflect.Value) error {
-	for pair := range slices.Chunk(f.Content, 2) {
-		if pair[0].Tag != "!!merge" {
-			continue
+// spellings maps the plainName of a setting in a configuration file to its field.
+var spellings = map[string]string{
+	"ttl": "ttl", "maxttl": "max-ttl", "calllimit": "call-limit", "renewevery": "renew-every", "lateby": "late-by",
+	"askorder": "order", "driftrate": "drift",
+}
+
+// normalize respells keys such as max_ttl in n and its descendants. It rejects control characters, because
+// traces and reports print a scenario's text.
+func normalize(n *yaml.Node) error {
+	isControl := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
+	if strings.ContainsFunc(n.Value, isControl) || n.Tag == "!!binary" {
+		return fmt.Errorf("line %d: control characters are not allowed", n.Line)
+	}
+	if n.Kind == yaml.MappingNode {
+		for pair := range slices.Chunk(n.Content, 2) {
+			key := pair[0]
+			key.Value = cmp.Or(spellings[plainName(key.Value)], key.Value)
 		}
-		merged := pair[1:]
-		if pair[1].Kind == yaml.SequenceNode {
-			merged = pair[1].Content
-		}
-		for _, n := range slices.Backward(merged) { // earlier mappings take precedence
-			if err := f.child(n, "").decodeStruct(v); err != nil {
-				return err
-			}
+	}
+	for _, child := range n.Content {
+		if err := normalize(child); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
@@ -69,12 +69,12 @@ type workload struct {
 // oneOrMore is a YAML value that is either a string or a list of strings.
 type oneOrMore []string
 
-func (n *oneOrMore) decode(f field) error {
-	if f.Kind == yaml.ScalarNode {
-		*n = oneOrMore{f.Value}
+func (n *oneOrMore) UnmarshalYAML(value *yaml.Node) error {
+	if value.Kind == yaml.ScalarNode {
+		*n = oneOrMore{value.Value}
 		return nil
 	}
-	return f.decode((*[]string)(n))
+	return value.Decode((*[]string)(n))
 }
 
 // duration is a YAML value such as 1.5s or 200ms.
@@ -105,14 +105,9 @@ func Parse(text []byte) (*File, error) { return parse(text, false) }
 func ParseRedlock(text []byte) (*File, error) { return parse(text, true) }
 
 func parse(text []byte, redlock bool) (*File, error) {
-	plain := machinestores.PlainText(text)
-	f, err := decodeFile(plain)
+	f, err := decodeFile(text)
 	if err != nil {
-		var again error
-		f, again = decodeFile(repair(plain))
-		if again != nil {
-			return nil, err
-		}
+		return nil, err
 	}
 	if redlock {
 		f.Order, f.Mistake = "all-at-once", []string{"redlock"}
@@ -121,15 +116,6 @@ func parse(text []byte, redlock bool) (*File, error) {
 		return nil, err
 	}
 	return f, nil
-}
-
-func decodeFile(text string) (*File, error) {
-	root, err := parseYAML(text)
-	if err != nil {
-		return nil, err
-	}
-	f := &File{}
-	return f, field{Node: root}.decode(f)
 }
 
 // build derives the simulator's configuration.
@@ -188,8 +174,12 @@ func (f *File) order(c *sim.Config) (err error) {
 }
 
 func (f *File) drift(c *sim.Config) (err error) {
-	if f.Drift != "" {
-		c.DriftPPM, err = ParseDrift(f.Drift)
+	text := f.Drift
+	if rate, err := strconv.ParseFloat(text, 64); err == nil && rate < 1 { // as drift_rate in a configuration file
+		text = fmt.Sprintf("%.4f%%", 100*rate)
+	}
+	if text != "" {
+		c.DriftPPM, err = ParseDrift(text)
 	}
 	return err
 }

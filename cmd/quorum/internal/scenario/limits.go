@@ -12,6 +12,7 @@ import (
 const (
 	maxNodes     = 30_000
 	maxExpansion = 100_000 // total size of all expanded aliases, in bytes
+	maxKeys      = 32      // of one mapping: more than any has fields; the library reports every pair of duplicates
 )
 
 var errTooComplex = errors.New("the scenario is too complex")
@@ -32,6 +33,9 @@ func (c *complexity) add(n, alias *yaml.Node) error {
 		if c.nodes > maxNodes {
 			return fmt.Errorf("line %d: %w: it has more than %d YAML nodes", n.Line, errTooComplex, maxNodes)
 		}
+	}
+	if n.Kind == yaml.MappingNode && len(n.Content) > 2*maxKeys {
+		return fmt.Errorf("line %d: %w: a mapping has more than %d keys", n.Line, errTooComplex, maxKeys)
 	}
 	if n.Kind == yaml.AliasNode {
 		return c.add(n.Alias, cmp.Or(alias, n))

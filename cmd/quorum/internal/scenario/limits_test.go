@@ -17,6 +17,7 @@ func TestOverlyComplexFilesAreRejected(t *testing.T) {
 		"recursive alias":     "stores: &a [*a, *a]",
 		"recursive merge":     "network: &a {<<: *a}",
 		"aliases of a string": "text: &a " + strings.Repeat("x", 10_000) + "\nstores: [" + strings.Repeat("*a, ", 1000) + "]",
+		"repeated key":        strings.Repeat("a: 1\n", 10_000),
 		"long list":           "stores: [" + strings.Repeat("a,", maxNodes) + "]",
 	} {
 		if _, err := Parse([]byte(text)); !errors.Is(err, errTooComplex) {

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -19,13 +20,14 @@ type names struct {
 	list []string // nil if there is only a number
 }
 
-func (a *names) decode(f field) error {
-	if f.Kind == yaml.SequenceNode {
-		a.n = len(f.Content)
-		return f.decode(&a.list)
+func (a *names) UnmarshalYAML(value *yaml.Node) error {
+	if value.Kind == yaml.SequenceNode {
+		err := value.Decode(&a.list)
+		a.n = len(a.list)
+		return err
 	}
-	if f.decode(&a.n) != nil {
-		return f.errorf("expected a number or a list of names")
+	if value.Decode(&a.n) != nil {
+		return errors.New("expected a number or a list of names")
 	}
 	return nil
 }

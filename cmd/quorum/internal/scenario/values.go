@@ -19,10 +19,15 @@ const OrderNames = "quorum-at-once, first-then-rest, all-at-once or in-order"
 // OrderName returns the name of a request order in flags and scenario files.
 func OrderName(order core.Order) string { return strings.ReplaceAll(order.String(), " ", "-") }
 
+// plainName removes case and separators, as a configuration file ignores them: "Quorum at once" is quorum-at-once.
+func plainName(name string) string { return withoutSeparators.Replace(strings.ToLower(name)) }
+
+var withoutSeparators = strings.NewReplacer("_", "", "-", "", " ", "")
+
 // ParseOrder returns the request order with the given name.
 func ParseOrder(name string) (core.Order, error) {
 	for _, order := range []core.Order{core.InOrder, core.FirstThenRest, core.AllAtOnce, core.QuorumAtOnce} {
-		if name == OrderName(order) {
+		if plainName(name) == plainName(order.String()) {
 			return order, nil
 		}
 	}
@@ -31,7 +36,7 @@ func ParseOrder(name string) (core.Order, error) {
 
 // ParseStrategy returns the named quorum rule for the given number of stores.
 func ParseStrategy(name string, stores int) (*core.Rule, error) {
-	switch name {
+	switch plainName(name) {
 	case "majority", "consensus": // the latter is the name in configuration files
 		return core.Majority(stores), nil
 	case "unanimous":
