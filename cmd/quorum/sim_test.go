@@ -113,19 +113,19 @@ func TestSimSizeTable(t *testing.T) {
 func TestSimSizeRecommendations(t *testing.T) {
 	t.Parallel()
 	code, out, errs := call(t, strings.Fields("sim size --hold 30s --outage 5m/month --loss 1% --pause 2s --stores 1,3 --ttl 3s,10s")...)
-	advice := regexp.MustCompile(`(?m)^3 stores, TTL 10s: at most one lease per million is lost, \d\d jobs per million get no lock, and no overlapping holders were found\.$`)
+	advice := regexp.MustCompile(`(?m)^3 stores, TTL 10s: at most one lease per million is lost, and no overlapping holders were found\.$`)
 	if code != 0 || !advice.MatchString(out) ||
-		!regexp.MustCompile(`(?m)^ +3 +3s +\d{4,} +\d+ +0 +\d+$`).MatchString(out) {
+		!regexp.MustCompile(`(?m)^ +3 +3s +\d{4,} +\S+ +0 +\d+$`).MatchString(out) {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
 }
 
-// A rolling restart with data loss gives plain Redlock two holders.
+// During a long job, a rolling restart with data loss gives plain Redlock two holders.
 func TestSimSizeAgainstRedlock(t *testing.T) {
 	t.Parallel()
-	code, out, errs := call(t, strings.Fields("sim size --against redlock --stores 3 --ttl 15s --restarts 10s/day")...)
-	if code != 0 || !regexp.MustCompile(`(?m)^ +3 +15s +quorum +\S+ +\d+ +0 +\S+$`).MatchString(out) ||
-		!regexp.MustCompile(`(?m)^ +3 +15s +Redlock +\d+ +\S+ +[1-9]\d+ +[1-9]\d*$`).MatchString(out) || !strings.Contains(out, "\nPlain Redlock with the same settings: about") {
+	code, out, errs := call(t, strings.Fields("sim size --against redlock --stores 3 --ttl 15s --hold 2m --restarts 10s/day --seeds 1")...)
+	if code != 0 || !regexp.MustCompile(`(?m)^ +3 +15s +quorum +\S+ +\S+ +0 +\S+$`).MatchString(out) ||
+		!regexp.MustCompile(`(?m)^ +3 +15s +Redlock +\d+ +\S+ +[1-9]\d+ +\S+$`).MatchString(out) || !strings.Contains(out, "\nPlain Redlock with the same settings: about") {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
 }
@@ -144,6 +144,12 @@ func TestSimSizeUsage(t *testing.T) {
 		{"--outage often", `expected a duration with a unit, such as "30s"`},
 		{"--outage 5m/1m", "the duration must be shorter than the period"},
 		{"--pause 1ns/2ns", "the period must be at least 1s"},
+		{"--pause 1y --outage 1ms/1s", "the duration must be at most 1h"},
+		{"--restarts 100y/200y", "the durations must be at most 30d"},
+		{"--restarts 10s/2m --stores 3", "a rolling restart of 3 stores, TTL 5s can take 3m45s"},
+		{"--ttl 10m --hold 6h --renew-every 1ms", "would renew more than 10000 times"},
+		{"--ttl 10m --hold 6h --pause 1ms/1s", "would pause more than 10000 times"},
+		{"--ttl 10m --hold 6h --outage 1ms/1s", "more than 10000 outages"},
 		{"--hold 0s", "--hold 0s: must be positive"},
 		{"--latency 2m", "--latency 2m0s and --jitter 5ms: must not be negative, and their sum must be at most 1m"},
 		{"--renew-every 10s --ttl 15s", "--renew-every 10s: must be between 1ms and half of the TTL, 15s"},

@@ -21,6 +21,7 @@ type Config struct {
 	TTL          time.Duration // default 10 s
 	MaxTTL       time.Duration // default 2 TTL
 	RenewEvery   time.Duration // default TTL/3; negative is never
+	Margin       time.Duration // a lease ends this long before its votes may expire; default none
 	CallLimit    time.Duration // default min(TTL/(Stores+1), 1 s)
 	ReleaseLimit time.Duration // default 5 s
 	BackoffMin   time.Duration // default 10 ms

@@ -20,7 +20,7 @@ const (
 const noticeable = 1.5 / million
 
 func (o *outcome) meetsTargets() bool {
-	return o.lost <= maxLost && o.unavailable <= maxUnavailable && o.overlap == 0
+	return o.lost <= maxLost && o.unavailable <= maxUnavailable && o.overlap == 0 && !o.ttlTooShort
 }
 
 // exceedsNoise reports whether a difference between two estimates is more than three standard errors.
@@ -45,10 +45,12 @@ func (o *outcome) improvesOn(other *outcome) bool {
 
 // recommend returns the row to use and the row with the best estimates. The latter is the cheapest
 // that meets the targets, or else has the fewest failures. They differ if its gain over fewer stores may be noise.
+// A TTL that is too short for the pause is chosen only if all are, however rare the pause is.
 func recommend(rows []setup, results []outcome) (chosen, leader int) {
 	var ranked []int
+	someOutlastPause := slices.ContainsFunc(results, func(o outcome) bool { return !o.ttlTooShort })
 	for i := range rows {
-		if !rows[i].redlock {
+		if excluded := rows[i].redlock || (someOutlastPause && results[i].ttlTooShort); !excluded {
 			ranked = append(ranked, i)
 		}
 	}
@@ -70,18 +72,13 @@ func recommend(rows []setup, results []outcome) (chosen, leader int) {
 	return chosen, leader
 }
 
-const restartRemedy = `
-Most "no lock" outcomes come from restarting the stores back to back, as this model does, while they are still quarantined.
-With a majority of three or more stores, avoid them by waiting until quorum status --spare 1 succeeds before each restart.`
-
 // advice recommends a row, and names the remedies for its failures.
 func (s *size) advice(rows []setup, results []outcome) string {
 	best, leader := recommend(rows, results)
 	o := &results[best]
-	good := o.meetsTargets()
 	text := rows[best].name() + ": " + o.String() + "."
 	switch {
-	case good:
+	case o.meetsTargets():
 	case results[leader].meetsTargets():
 		text = "No configuration clearly meets the targets. The best is " + text
 	default:
@@ -93,13 +90,10 @@ func (s *size) advice(rows []setup, results []outcome) string {
 	if best+1 < len(rows) && rows[best+1].redlock {
 		text += compareWithRedlock(o, &results[best+1])
 	}
-	if o.unavailable >= noticeable && o.restarting > o.unavailable/2 {
-		text += restartRemedy
-	}
 	if o.stale > 0 {
 		text += "\nA resource must check quorum's fencing tokens to reject stale writes."
 	}
-	if !good && s.pause.duration > 0 && slices.Max(s.ttls) < s.ttlFor(s.pause.duration) {
+	if o.ttlTooShort {
 		text += fmt.Sprintf("\nNo TTL in the table is long enough for a pause of %s, which can begin just before a renewal. Try a TTL of %s.",
 			shortTime(s.pause.duration), shortTime(s.ttlFor(s.pause.duration+time.Second))) // leaves time to retry the renewal
 	}
@@ -119,15 +113,23 @@ func compareWithRedlock(own, redlock *outcome) string {
 	return text
 }
 
-// ttlFor returns the shortest TTL, in whole seconds, at which a lease can still be renewed after a
-// pause that begins just before a renewal.
+// outlasts reports whether a lease can still be renewed after a pause that begins just before a renewal,
+// or just before the end of a shorter job. A TTL of 7 s has 2.3 s used up by then, and a margin of 1.4 s,
+// so it outlasts a pause of 3 s but not one of 4 s.
+func (s *size) outlasts(ttl, pause time.Duration) bool {
+	used := min(cmp.Or(s.renewEvery, core.DefaultRenewEvery(ttl)), s.hold)
+	drift := time.Duration(2 * core.DefaultDriftRate * float64(ttl)) // the allowance, and a client's clock that is fast
+	roundTrip := 2 * (s.latency + s.jitter)
+	return used+pause+roundTrip < ttl-drift-core.DefaultMargin(ttl)
+}
+
+// ttlFor returns the shortest TTL, in whole seconds, that outlasts a pause.
 func (s *size) ttlFor(pause time.Duration) time.Duration {
-	usable := 1 - core.DefaultDriftRate
-	if s.renewEvery == 0 {
-		usable -= float64(core.DefaultRenewEvery(core.DefaultTTL)) / float64(core.DefaultTTL)
+	ttl := time.Second
+	for !s.outlasts(ttl, pause) {
+		ttl += time.Second
 	}
-	needed := pause + s.renewEvery + 2*(s.latency+s.jitter)
-	return time.Duration(math.Ceil(needed.Seconds()/usable)) * time.Second
+	return ttl
 }
 
 func (r *setup) name() string {

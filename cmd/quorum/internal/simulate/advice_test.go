@@ -32,16 +32,13 @@ func TestMoreStoresAreRecommendedOnlyForAClearGain(t *testing.T) {
 	}
 }
 
-func TestAdviceOnRestartsNamesTheRemedyAndTheAdvantageOfRedlock(t *testing.T) {
+func TestAdviceNamesTheAdvantageOfRedlock(t *testing.T) {
 	t.Parallel()
-	const flags = "--load calm --stores 3,5 --ttl 30s --seeds 1 --against redlock"
-	out := sizeOutput(t, flags+" --restarts 10s/day")
-	for _, want := range []string{"3 stores, TTL", "get no lock", "status --spare 1", `Redlock does better on "no lock"`} {
-		if !strings.Contains(out, want) {
-			t.Errorf("the advice lacks %q:\n%s", want, out)
-		}
+	const flags = "--load calm --stores 1 --ttl 30s --seeds 1 --against redlock"
+	if out := sizeOutput(t, flags+" --restarts 10s/day"); !strings.Contains(out, `Redlock does better on "no lock"`) {
+		t.Errorf("the advice omits the cost of the quarantine:\n%s", out)
 	}
-	if out := sizeOutput(t, flags); strings.Contains(out, "--spare") || strings.Contains(out, "does better") {
-		t.Errorf("want neither without faults, got:\n%s", out)
+	if out := sizeOutput(t, flags); strings.Contains(out, "does better") {
+		t.Errorf("want no advantage without faults, got:\n%s", out)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/sim"
 )
@@ -29,6 +30,7 @@ const (
 	acquireWait = 30 * time.Second // how long a job waits for its lock
 	negligible  = 1e-9             // less likely combinations are ignored
 	maxJobTTLs  = 40               // the maximum simulated length of a job, in TTLs
+	maxRepeats  = 10_000           // the most renewals, or faults of one kind, in a job; each takes memory
 )
 
 // job holds the parameters for simulating one job.
@@ -41,12 +43,27 @@ type job struct {
 }
 
 func newJob(n *faultLoad, row setup) *job {
-	j := &job{faultLoad: n, setup: row, hold: min(n.hold, maxJobTTLs*row.TTL), before: row.MaxTTL}
+	j := &job{faultLoad: new(*n), setup: row, hold: min(n.hold, maxJobTTLs*row.TTL), before: row.MaxTTL}
 	j.during = j.hold + acquireWait + n.pause.duration
 	if j.pause.every == 0 {
 		j.pause.every = n.hold
 	}
 	return j
+}
+
+// check rejects rates that cannot be simulated.
+func (j *job) check() error {
+	switch {
+	case j.hold/j.RenewEvery > maxRepeats:
+		return exit.Usagef("--renew-every %v: a job would renew more than %d times; use a longer interval", j.RenewEvery, maxRepeats)
+	case j.pause.duration > 0 && j.hold/j.pause.every > maxRepeats:
+		return exit.Usagef("--pause %v: a job would pause more than %d times; use a longer period", &j.pause, maxRepeats)
+	case j.outage.duration > 0 && j.during/j.outage.every > maxRepeats:
+		return exit.Usagef("--outage %v: a job would see more than %d outages; use a longer period", &j.outage, maxRepeats)
+	case j.restarts.duration > 0 && j.restarts.every < j.rolling():
+		return exit.Usagef("--restarts %v: a rolling restart of %s can take %s; use a longer period", &j.restarts, j.name(), shortTime(j.rolling()))
+	}
+	return nil
 }
 
 // faultCombinations returns all fault combinations with their exact probabilities. Store outages are
@@ -69,8 +86,39 @@ func (j *job) faultCombinations() []faultCombination {
 	return out
 }
 
-// rolling returns how long it takes to restart all stores.
-func (j *job) rolling() time.Duration { return time.Duration(j.Stores) * j.restarts.duration }
+// recovery returns how long after a store's return quorum status --spare counts it again: the quarantine
+// must end, and renewals must add the held locks back.
+func (j *job) recovery() time.Duration { return j.MaxTTL + j.TTL }
+
+// rolling returns the longest time that it takes to restart all stores, unless one has an outage.
+func (j *job) rolling() time.Duration {
+	return time.Duration(j.Stores) * (j.restarts.duration + j.recovery())
+}
+
+// absence is a period in which a store is down or recovering.
+type absence struct {
+	store    int
+	from, to time.Duration
+}
+
+// awaitSpare returns the first time from at on which the quorum tolerates one more failure. If it never
+// does, as with a single store, waiting would gain nothing.
+func (j *job) awaitSpare(at time.Duration, absences []absence) time.Duration {
+	spare := j.Stores - j.Rule.Need()
+	for spare > 0 {
+		absent, nextReturn := core.Mask(0), time.Duration(math.MaxInt64)
+		for _, a := range absences {
+			if a.from <= at && at < a.to {
+				absent, nextReturn = absent.With(a.store), min(nextReturn, a.to)
+			}
+		}
+		if absent.Len() < spare {
+			break
+		}
+		at = nextReturn
+	}
+	return at
+}
 
 // choose returns the number of ways to choose k of n.
 func choose(n, k int) float64 {
@@ -84,7 +132,9 @@ func choose(n, k int) float64 {
 // plan samples the times at which the faults of f occur.
 func (j *job) plan(f faultCombination, c sim.Choices) sim.Plan {
 	p := sim.Plan{Noise: j.noise()}
+	var absences []absence
 	down := func(store int, from, duration time.Duration) {
+		absences = append(absences, absence{store, from, from + duration + j.recovery()})
 		if to := from + duration; to > 0 {
 			p.Faults = append(p.Faults, sim.Fault{Kind: sim.Forget, At: max(from, 0), For: to - max(from, 0), Stores: core.Mask(0).With(store)})
 		}
@@ -101,8 +151,11 @@ func (j *job) plan(f faultCombination, c sim.Choices) sim.Plan {
 	}
 	if f.restarts {
 		for _, at := range j.restarts.startTimes(c, j.rolling()+j.before+j.during) {
+			at -= j.rolling()
 			for i := range j.Stores {
-				down(i, at-j.rolling()+time.Duration(i)*j.restarts.duration, j.restarts.duration)
+				at = j.awaitSpare(at, absences)
+				down(i, at, j.restarts.duration)
+				at += j.restarts.duration
 			}
 		}
 	}
@@ -121,7 +174,7 @@ type outcome struct {
 	overlap     float64 // another client held the lock at the same time
 	stale       float64 // a write of the job arrived after a write of a later holder
 
-	restarting float64 // the part of unavailable that occurs in rolling restarts without any outage
+	ttlTooShort bool // a pause at the worst moment ends the lease, even if no sampled run shows that
 	// The variances of the estimates, which measure their sampling noise.
 	lostVariance, unavailableVariance float64
 }
@@ -161,9 +214,6 @@ func (j *job) estimate(n int, seed uint64) (total outcome) {
 		total.lostVariance += f.weight * f.weight * lost.variance()
 		total.unavailable += f.weight * unavailable.mean()
 		total.unavailableVariance += f.weight * f.weight * unavailable.variance()
-		if f.restarts && f.outages == 0 {
-			total.restarting += f.weight * unavailable.mean()
-		}
 		total.overlap += f.weight * overlaps / float64(contended)
 		total.stale += f.weight * stale / float64(contended)
 	}

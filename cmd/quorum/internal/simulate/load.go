@@ -60,6 +60,10 @@ func (n *faultLoad) load(name string, given func(flag string) bool) error {
 	switch {
 	case n.hold <= 0:
 		return exit.Usagef("--hold %v: must be positive", n.hold)
+	case n.pause.duration > time.Hour:
+		return exit.Usagef("--pause %v: the duration must be at most 1h", &n.pause)
+	case n.outage.duration > month || n.restarts.duration > month:
+		return exit.Usagef("--outage %v and --restarts %v: the durations must be at most 30d", &n.outage, &n.restarts)
 	case n.latency < 0 || n.jitter < 0 || n.latency+n.jitter > time.Minute:
 		return exit.Usagef("--latency %v and --jitter %v: must not be negative, and their sum must be at most 1m", n.latency, n.jitter)
 	}
@@ -72,7 +76,8 @@ func (n *faultLoad) noise() sim.Noise {
 
 // describe states the assumptions behind the results.
 func (n *faultLoad) describe() string {
-	text := fmt.Sprintf("Each job holds its lock for %s. One-way latency is %v to %v, and %v of messages are lost.", shortTime(n.hold), n.latency, n.latency+n.jitter, &n.loss)
+	text := fmt.Sprintf("Each job holds its lock for %s, and stops if only a fifth of the TTL is left.\n"+
+		"One-way latency is %v to %v, and %v of messages are lost.", shortTime(n.hold), n.latency, n.latency+n.jitter, &n.loss)
 	add := func(r rate, format string) {
 		if r.duration > 0 {
 			often := "once per job"
@@ -84,6 +89,6 @@ func (n *faultLoad) describe() string {
 	}
 	add(n.pause, "The client pauses for %s %s.")
 	add(n.outage, "Each store is down for %s %s and loses its data.")
-	add(n.restarts, "A rolling restart takes each store down for %s %s and wipes its data.")
+	add(n.restarts, "A rolling restart takes each store down for %s %s and wipes its data, once the quorum can spare it.")
 	return text
 }

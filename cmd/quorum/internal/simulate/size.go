@@ -47,11 +47,15 @@ many jobs per million have these outcomes:
                only a resource that checks fencing tokens rejects such a write
 
 The command recommends the fewest stores, and then the shortest TTL, with at most 10 lost
-locks and 100 failed acquisitions. A shorter TTL frees a crashed job's lock sooner.
-It recommends more stores only for a gain that exceeds the sampling noise.
+locks and 100 failed acquisitions. The TTL must also outlast --pause at the worst moment.
+A shorter TTL frees a crashed job's lock sooner. The command recommends more stores only
+for a gain that exceeds the sampling noise.
+
+A job stops when a fifth of the TTL is left, which is the default margin of Do, Elect,
+partitions and quorum run. Each restart waits until quorum status --spare 1 would succeed.
 
   quorum sim size --hold 30s --outage 5m/month --loss 1% --pause 2s
-  quorum sim size --restarts 5s/week --against redlock
+  quorum sim size --stores 3 --ttl 15s --hold 2m --restarts 10s/week --against redlock
 
 Omitted fault rates come from --load: calm has no faults, and hostile has a poor network
 and frequent faults.`,
@@ -150,6 +154,7 @@ func (s *size) setups() ([]setup, error) {
 func (s *size) setup(stores int, ttl time.Duration, order, strategy string) (row setup, err error) {
 	row.Config = sim.Config{
 		Stores: stores, TTL: ttl, MaxTTL: max(ttl, core.DefaultMaxTTL), CallLimit: s.callLimit, RenewEvery: s.renewEvery, Rates: true,
+		Margin: core.DefaultMargin(ttl),
 	}
 	row.strategy = strategy
 	if row.Order, err = scenario.ParseOrder(order); err != nil {
@@ -167,7 +172,7 @@ func (s *size) setup(stores int, ttl time.Duration, order, strategy string) (row
 	if row.CallLimit < 0 {
 		return row, exit.Usagef("--call-limit %v: must be positive", row.CallLimit)
 	}
-	return row, nil
+	return row, newJob(&s.faultLoad, row).check()
 }
 
 func (s *size) run(stdout io.Writer) error {
@@ -182,6 +187,7 @@ func (s *size) run(stdout io.Writer) error {
 		slots <- struct{}{}
 		running.Go(func() {
 			results[i] = newJob(&s.faultLoad, row).estimate(50*s.seeds, s.firstSeed)
+			results[i].ttlTooShort = s.pause.duration > 0 && !s.outlasts(row.TTL, s.pause.duration)
 			<-slots
 		})
 	}

@@ -34,3 +34,34 @@ func TestSizeReportsStaleWritesAndSuggestsATTLThatAvoidsThem(t *testing.T) {
 		}
 	}
 }
+
+// Without the margin, 7s would outlast the pause. A rare pause, or one that few runs sample at the worst moment, counts too.
+func TestRecommendedTTLOutlastsThePauseAndTheMargin(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]string{
+		"--pause 4s":           `(?ms)^ +3 +7s +\d{6} .*^3 stores, TTL 10s: `,
+		"--pause 4s/year":      `(?m)^3 stores, TTL 10s: `,
+		"--pause 4.56s":        `(?m)^3 stores, TTL 15s: `,
+		"--pause 4s --hold 1s": `(?m)^3 stores, TTL 7s: `,
+		"--pause 9s/year":      `No configuration meets the targets(?s:.*)Try a TTL of 23s`,
+	} {
+		if out := sizeOutput(t, "--load calm --stores 3 --seeds 1 --ttl 7s,10s,15s "+flags); !regexp.MustCompile(want).MatchString(out) {
+			t.Errorf("%s: want %s, got:\n%s", flags, want, out)
+		}
+	}
+}
+
+func TestRestartsWaitUntilTheQuorumCanSpareAStore(t *testing.T) {
+	t.Parallel()
+	out := sizeOutput(t, "--load calm --stores 3,5 --ttl 15s --seeds 1 --hold 2m --restarts 10s/hour")
+	if harmless := regexp.MustCompile(`(?m)^ +[35] +15s +0 +0 +0 +0$`); len(harmless.FindAllString(out, -1)) != 2 {
+		t.Errorf("want no failures, got:\n%s", out)
+	}
+}
+
+func TestFiveStoresAreRecommendedForLongOutages(t *testing.T) {
+	t.Parallel()
+	if out := sizeOutput(t, "--load calm --stores 3,5 --ttl 15s --seeds 1 --restarts 10s/day --outage 8h/month"); !strings.Contains(out, "\n5 stores, TTL 15s: ") {
+		t.Errorf("want five stores, got:\n%s", out)
+	}
+}
