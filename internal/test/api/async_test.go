@@ -20,12 +20,12 @@ type asyncStore struct {
 	*memstore.Store
 	begun atomic.Int64
 	asked atomic.Int64 // calls of the synchronous methods, except those made by Begin
-	begin func(c *quorum.Call, carry func()) bool
+	start func(c *quorum.Call, carry func()) bool
 }
 
 func (s *asyncStore) Begin(c *quorum.Call) bool {
 	s.begun.Add(1)
-	return s.begin(c, func() { s.carry(c) })
+	return s.start(c, func() { s.carry(c) })
 }
 
 func (s *asyncStore) carry(c *quorum.Call) {
@@ -50,13 +50,13 @@ func (s *asyncStore) Release(ctx context.Context, r quorum.Request) error {
 }
 
 // inAsyncBubble runs f in a bubble with a Locker for three asyncStores.
-func inAsyncBubble(t *testing.T, begin func(c *quorum.Call, carry func()) bool, f func(t *testing.T, l *quorum.Locker, stores []*asyncStore), options ...quorum.Option) {
+func inAsyncBubble(t *testing.T, start func(c *quorum.Call, carry func()) bool, f func(t *testing.T, l *quorum.Locker, stores []*asyncStore), options ...quorum.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var stores []*asyncStore
 		var members []quorum.Store
 		for i := range 3 {
-			s := &asyncStore{Store: memstore.New(string(rune('a'+i)), memstore.WithClock(clock.Go())), begin: begin}
+			s := &asyncStore{Store: memstore.New(string(rune('a'+i)), memstore.WithClock(clock.Go())), start: start}
 			stores, members = append(stores, s), append(members, s)
 		}
 		set := mustCombine(t, quorum.Consensus(), members...)
@@ -355,7 +355,7 @@ func (s *nameless) Name() string {
 func TestPanicInAsyncCompletionPropagates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &nameless{asyncStore: &asyncStore{Store: memstore.New("a", memstore.WithClock(clock.Go()))}}
-		s.begin = func(c *quorum.Call, carry func()) bool {
+		s.start = func(c *quorum.Call, carry func()) bool {
 			if c.Verb == quorum.VerbAcquire {
 				s.panics.Store(true)
 				c.End(quorum.Grant{}, nil) // the error about the missing token calls Name

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -24,7 +25,7 @@ func longestPause(t *testing.T, l *quorum.Locker) (stop func() time.Duration) {
 	var running sync.WaitGroup
 	var longest time.Duration
 	running.Go(func() {
-		for n, last := 0, time.Now(); pause(ctx, 100*time.Millisecond) == nil; n++ {
+		for n, last := 0, time.Now(); delay.Sleep(ctx, 100*time.Millisecond); n++ {
 			lease, err := l.TryAcquire(t.Context(), fmt.Sprint("free ", n))
 			if longest = max(longest, time.Since(last)); err == nil {
 				_ = lease.Release(t.Context())

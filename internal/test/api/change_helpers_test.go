@@ -31,6 +31,7 @@ func (b *bed) inject(rule storetest.Rule, stores ...int) {
 
 func (b *bed) hang(stores ...int) { b.inject(storetest.Always(storetest.Hang()), stores...) }
 
+// heal makes stores work again.
 func (b *bed) heal(stores ...int) {
 	for _, i := range stores {
 		b.spoil[i].Set()

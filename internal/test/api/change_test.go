@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
@@ -210,7 +211,7 @@ func (l *changeClients) run(ctx context.Context) {
 		lease, err := l.lockers[at].Acquire(ctx, "k", quorum.Wait(2*time.Second))
 		if errors.Is(err, quorum.ErrMismatch) {
 			at = (at + 1) % len(l.lockers) // switch to the settings of the next set
-			_ = pause(ctx, 50*time.Millisecond)
+			delay.Sleep(ctx, 50*time.Millisecond)
 		}
 		if err != nil {
 			continue
@@ -225,22 +226,13 @@ func (l *changeClients) run(ctx context.Context) {
 		l.holder, l.last = lease, lease.Token()
 		l.by[at]++
 		l.mu.Unlock()
-		_ = pause(ctx, 100*time.Millisecond)
+		delay.Sleep(ctx, 100*time.Millisecond)
 		l.mu.Lock()
 		if l.holder == lease {
 			l.holder = nil
 		}
 		l.mu.Unlock()
 		_ = lease.Release(ctx)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -501,7 +493,7 @@ func TestAbandonWithOldStoresThatWereNeverUsed(t *testing.T) {
 				if _, err := change(quorum.ChangeJoining); !errors.Is(err, quorum.ErrNoQuorum) {
 					t.Fatalf("Change without a quorum = %v", err)
 				}
-				b.up(0, 1)
+				b.heal(0, 1)
 			}
 			if report, err := change(quorum.ChangeOld); err != nil || report.Stage != quorum.ChangeOld {
 				t.Fatalf("abandon reached %v: %v", report.Stage, err)

@@ -462,30 +462,11 @@ func TestNoEventAfterClose(t *testing.T) {
 	})
 }
 
-// slowExtend is a store whose renewals hang on request. It counts those in flight.
-type slowExtend struct {
-	quorum.Store
-	hangs    *atomic.Bool
-	inFlight *atomic.Int32
-}
-
-func (s slowExtend) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	if !s.hangs.Load() {
-		return s.Store.Extend(ctx, r)
-	}
-	s.inFlight.Add(1)
-	defer s.inFlight.Add(-1)
-	<-ctx.Done()
-	return quorum.Grant{}, ctx.Err()
-}
-
 func TestNoRenewalOutlastsClose(t *testing.T) {
 	for name, failures := range map[string]int{"first round": 0, "after failed rounds": 3} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(t *testing.T, b *bed) {
-				var hangs atomic.Bool
-				var inFlight atomic.Int32
-				l := b.lockerOf(mustCombine(t, quorum.Consensus(), slowExtend{b.spoil[0], &hangs, &inFlight}, b.spoil[1], b.spoil[2]))
+				l := b.locker()
 				lease := must(t, l, "k", quorum.TTL(time.Minute), quorum.NoRenew())
 				b.settle()
 				b.faultAll(storetest.VerbExtend, storetest.Fail(nil))
@@ -493,13 +474,14 @@ func TestNoRenewalOutlastsClose(t *testing.T) {
 					_ = lease.Extend(t.Context(), time.Minute)
 				}
 				b.heal(0, 1, 2)
-				hangs.Store(true)
+				b.inject(onVerb(storetest.VerbExtend, storetest.Hang()), 0)
 				if err := lease.Extend(t.Context(), time.Minute); err != nil {
 					t.Fatal(err)
 				}
 				err := l.Close(t.Context())
 				closed := time.Now()
-				for synctest.Wait(); inFlight.Load() > 0; synctest.Wait() {
+				inFlight := func(c storetest.Call) bool { return c.Verb == storetest.VerbExtend && !c.Done }
+				for synctest.Wait(); len(b.spoil[0].Log(inFlight)) > 0; synctest.Wait() {
 					time.Sleep(100 * time.Millisecond)
 				}
 				if d := time.Since(closed); d > 0 {

@@ -176,23 +176,16 @@ func TestCombineRejectsInvalidMembers(t *testing.T) {
 // plainStore hides the optional interfaces of a store.
 type plainStore struct{ quorum.Store }
 
-// countedStore counts how often its limits are read.
-type countedStore struct {
-	quorum.Store
-	reads int
-}
-
-func (s *countedStore) Limits() quorum.Limits { s.reads++; return s.Store.Limits() }
-
 func TestNestedSetCostIsLinearInStores(t *testing.T) {
-	leaf := &countedStore{Store: memstore.New("a")}
+	leaf, reads := storetest.Spoil(memstore.New("a")), 0
+	leaf.Pretend(func(*quorum.Limits) { reads++ })
 	var set quorum.Store = leaf
 	for depth := 1; depth <= 8; depth++ {
 		set = mustCombine(t, quorum.Consensus(), set)
 	}
-	leaf.reads = 0
-	if set.Limits(); leaf.reads != 1 {
-		t.Errorf("Limits of a set nested 8 deep called its store %d times", leaf.reads)
+	reads = 0
+	if set.Limits(); reads != 1 {
+		t.Errorf("Limits of a set nested 8 deep called its store %d times", reads)
 	}
 	if _, err := quorum.Combine(quorum.Consensus(), set); !errors.Is(err, quorum.ErrInvalidOption) || !strings.Contains(err.Error(), "the maximum is 8") {
 		t.Errorf("9 deep: %v", err)

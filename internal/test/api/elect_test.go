@@ -139,15 +139,12 @@ func TestPreferredCandidateRegainsLeadership(t *testing.T) {
 	})
 }
 
-// bare exposes only the required methods of a store.
-type bare struct{ quorum.Store }
-
 // Stores are not required to report a lock's holder. Without that capability, candidates learn of
 // the leader when they are rejected, and a watch returns an error.
 func TestElectWithStoresThatCannotBeInspected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, 1, quorum.Consensus())
-		b.set = mustCombine(t, quorum.Consensus(), bare{b.memory[0]})
+		b.set = mustCombine(t, quorum.Consensus(), plainStore{b.memory[0]})
 		lease := must(t, b.locker(quorum.Label("the leader")), "leader")
 		defer lease.Release(t.Context())
 		locks := b.locker()

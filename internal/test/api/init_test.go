@@ -89,7 +89,7 @@ func TestNewSetIsQuarantinedUnlessInitialized(t *testing.T) {
 				t.Errorf("ForceInit = %v, want an error for the unreachable store", err)
 			}
 			b.restart(false, 0, 1)
-			time.AfterFunc(10*time.Second, func() { b.up(2) })
+			time.AfterFunc(10*time.Second, func() { b.heal(2) })
 			start := time.Now()
 			if err := b.locker().Init(t.Context()); err != nil {
 				t.Errorf("Init = %v", err)

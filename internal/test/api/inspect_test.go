@@ -382,7 +382,7 @@ func TestListIsIncompleteForMaxTTLAfterDataLoss(t *testing.T) {
 
 func TestStatusAndListCountDuplicateServerOnce(t *testing.T) {
 	memory := memstore.New("a")
-	set := mustCombine(t, quorum.Consensus(), memory, renamed{memory, "b"}, storetest.Spoil(memstore.New("c"), storetest.Always(storetest.Fail(nil))))
+	set := mustCombine(t, quorum.Consensus(), memory, &alias{memory, "b"}, storetest.Spoil(memstore.New("c"), storetest.Always(storetest.Fail(nil))))
 	l, err := quorum.New(set)
 	if err != nil {
 		t.Fatal(err)
@@ -417,14 +417,6 @@ func TestStatusDoesNotBindAnEmptyStore(t *testing.T) {
 		}
 	})
 }
-
-// renamed is a store under another name.
-type renamed struct {
-	*memstore.Store
-	name string
-}
-
-func (r renamed) Name() string { return r.name }
 
 func TestSpareCountsOnlyStoresWithTheHoldersVote(t *testing.T) {
 	for name, options := range map[string][]quorum.Option{"writer": nil, "reader": {quorum.Shared()}} {

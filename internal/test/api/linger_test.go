@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
@@ -42,11 +43,14 @@ func (s *farStore) Limits() quorum.Limits {
 
 // travel waits for as long as a message takes. No message arrives while the store hangs.
 func (s *farStore) travel(ctx context.Context) error {
-	delay := relayRoundTrip / 2
+	d := relayRoundTrip / 2
 	if until := s.hungUntil.Load(); until != nil {
-		delay += max(time.Until(*until), 0)
+		d += max(time.Until(*until), 0)
 	}
-	return pause(ctx, delay)
+	if !delay.Sleep(ctx, d) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 func (s *farStore) call(ctx context.Context, r quorum.Request, apply func(context.Context, quorum.Request) (quorum.Grant, error)) (quorum.Grant, error) {

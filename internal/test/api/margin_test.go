@@ -161,7 +161,7 @@ func TestFunctionStopsBeforeItsLockPassesOn(t *testing.T) {
 					t.Errorf("a lease from Acquire has %v left, want no margin", left)
 				}
 				<-stopped
-				links.up(0, 1, 2)
+				links.heal(0, 1, 2)
 				cancel()
 				time.Sleep(time.Minute)
 			})

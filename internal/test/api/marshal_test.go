@@ -110,7 +110,7 @@ func TestResumeRejectsCorruptedData(t *testing.T) {
 
 // The context of a lease is made when it is first requested, which must not race.
 func TestLeaseContextDoesNotRaceWithMarshal(t *testing.T) {
-	l, err := quorum.New(fileLike{memstore.New("a", memstore.Forgetful())})
+	l, err := quorum.New(fileLike(memstore.New("a", memstore.Forgetful())))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -152,7 +152,7 @@ func TestMismatchErrorDescribesDifference(t *testing.T) {
 					if memory[host] == nil {
 						memory[host] = memstore.New(name)
 					}
-					stores = append(stores, renamed{memory[host], name})
+					stores = append(stores, &alias{memory[host], name})
 				}
 				set, err := quorum.Combine(c.strategy, stores...)
 				if err != nil {

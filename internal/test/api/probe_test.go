@@ -119,7 +119,8 @@ func TestProbeSkipsUnusedAndQuarantinedStores(t *testing.T) {
 func TestStoreWithoutOptionalInterfacesIsProbedOnceInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := storetest.Spoil(memstore.New("a", memstore.WithClock(clock.Go())), onAcquire(storetest.Fail(errDiskFull)))
-		l, err := quorum.New(minimalStore{inner}, quorum.WithClock(clock.Go()))
+		inner.Pretend(func(l *quorum.Limits) { *l = quorum.Limits{} })
+		l, err := quorum.New(plainStore{inner}, quorum.WithClock(clock.Go()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,11 +134,6 @@ func TestStoreWithoutOptionalInterfacesIsProbedOnceInUse(t *testing.T) {
 		}
 	})
 }
-
-// minimalStore hides the optional interfaces of a store.
-type minimalStore struct{ quorum.Store }
-
-func (minimalStore) Limits() quorum.Limits { return quorum.Limits{} }
 
 func TestConcurrentProbesSucceedAndLeaveNoVote(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, b *bed) {

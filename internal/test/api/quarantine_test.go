@@ -27,13 +27,6 @@ func (b *bed) down(stores ...int) {
 	}
 }
 
-// up makes stores work again.
-func (b *bed) up(stores ...int) {
-	for _, i := range stores {
-		b.spoil[i].Set()
-	}
-}
-
 func TestRestartedNodeIsQuarantined(t *testing.T) {
 	// A holds stores 1 and 2 while 3 is down. Then 2 restarts empty and 3 returns, so 2 and 3 form
 	// a quorum that is unaware of A.
@@ -43,7 +36,7 @@ func TestRestartedNodeIsQuarantined(t *testing.T) {
 		holder = must(t, b.locker(quorum.NoRenew()), "k")
 		b.settle()
 		restart(order[1])
-		b.up(order[2])
+		b.heal(order[2])
 		b.down(order[0]) // the contender cannot reach A's node
 		_, contender = b.locker().Acquire(t.Context(), "k", quorum.Wait(5*time.Second))
 		return holder, contender
@@ -234,10 +227,10 @@ func TestOverlappingQuorums(t *testing.T) {
 		}
 		b.down(3, 4)
 		a := b.acquireAbove(l, "k", 0)
-		b.up(3, 4)
+		b.heal(3, 4)
 		b.down(0, 1)
 		last := b.acquireAbove(l, "k", a)
-		b.up(0, 1)
+		b.heal(0, 1)
 		for i := range 200 {
 			away := random.Perm(5)[:2]
 			if i%7 == 0 {
@@ -248,7 +241,7 @@ func TestOverlappingQuorums(t *testing.T) {
 			if t.Failed() {
 				t.Fatalf("without stores %v, in acquisition %d", away, i)
 			}
-			b.up(away...)
+			b.heal(away...)
 		}
 	})
 }
@@ -340,21 +333,12 @@ func TestRecoverySweepRunsAndStops(t *testing.T) {
 	})
 }
 
-// fileLike is a durable store whose record can be deleted externally, like a file.
-type fileLike struct{ *memstore.Store }
-
-func (s fileLike) Limits() quorum.Limits {
-	l := s.Store.Limits()
-	l.Forgets, l.Reach = false, quorum.ReachHost
-	return l
-}
-
 func TestRecoverySweepCoversErasableStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
 		var members []quorum.Store
 		for _, m := range b.memory {
-			members = append(members, fileLike{m})
+			members = append(members, fileLike(m))
 		}
 		set := mustCombine(t, quorum.Consensus(), members...)
 		b.set = set
@@ -382,7 +366,7 @@ func TestUnresponsiveStoreDelaysRecoveryOfAnother(t *testing.T) {
 				t.Errorf("status while no quorum is available: %+v, %v", status, err)
 			}
 			if returns {
-				b.up(0)
+				b.heal(0)
 			}
 			last = b.acquireAbove(l, "k", last)
 			b.settle()
@@ -390,7 +374,7 @@ func TestUnresponsiveStoreDelaysRecoveryOfAnother(t *testing.T) {
 			if len(refilled) != 1 || (refilled[0].Err == nil) != returns {
 				t.Errorf("after the unresponsive store returned: %v; recovery events: %+v", returns, refilled)
 			}
-			b.up(0)
+			b.heal(0)
 			b.acquireAbove(l, "k", last)
 		})
 	}
@@ -418,4 +402,11 @@ func TestShortLivedClientsCompleteRecoveryWithDeadStore(t *testing.T) {
 			_ = l.Close(t.Context())
 		}
 	})
+}
+
+// fileLike returns a durable store whose record can be deleted externally, like a file.
+func fileLike(memory *memstore.Store) quorum.Store {
+	s := storetest.Spoil(memory)
+	s.Pretend(func(l *quorum.Limits) { l.Forgets, l.Reach = false, quorum.ReachHost })
+	return s
 }

@@ -30,7 +30,7 @@ const recordedJobs = 20
 func (b *bed) recordJobsWithoutSecondStore() {
 	b.inject(storetest.Always(storetest.Latency(5*time.Millisecond)), 1)
 	b.runJobs(recordedJobs)
-	b.up(1)
+	b.heal(1)
 }
 
 // wantJobsRecordedWithoutLastStore makes the first two stores the fastest quorum, and tries the jobs again.

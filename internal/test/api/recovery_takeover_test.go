@@ -193,7 +193,7 @@ func TestWaitingClientMakesOthersWaitForAStoreThatFailsDuringTheCopy(t *testing.
 		link, source := fleetLink{valueTime: 10 * time.Millisecond}, fleetLink{valueTime: 10 * time.Millisecond, killed: down}
 		b.down(0) // so that the last store has every value
 		b.runJobs(jobs)
-		b.up(0)
+		b.heal(0)
 		b.restartAndWait(0, 1)
 		b.fleetClient(fleetLink{valueTime: link.valueTime, killed: killed})
 		time.Sleep(200 * time.Millisecond)

@@ -143,7 +143,7 @@ func TestLeaseStaysHeldIfMarshalMeetsAnOutage(t *testing.T) {
 		if _, err := lease.Marshal(); !errors.Is(err, quorum.ErrNoQuorum) || lease.Err() != nil {
 			t.Fatalf("Marshal = %v, and the lease reports %v; want ErrNoQuorum and a held lease", err, lease.Err())
 		}
-		b.up(0, 1)
+		b.heal(0, 1)
 		mustResume(t, b.locker(), mustMarshal(t, lease))
 	})
 }
@@ -163,7 +163,7 @@ func TestOldStoresCannotDenyALeaseOfTheNewSet(t *testing.T) {
 		if _, err := behind.Resume(t.Context(), data); !errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrNotHeld) {
 			t.Errorf("Resume = %v, want ErrNoQuorum", err)
 		}
-		links.up(3, 4)
+		links.heal(3, 4)
 		mustResume(t, behind, data)
 	})
 }

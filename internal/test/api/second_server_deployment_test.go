@@ -48,7 +48,7 @@ func TestServerOfAnotherDeploymentIsRejectedUnderAnyName(t *testing.T) {
 			staging := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
 			other := staging.locker()
 			staging.acquireAbove(other, "first", 0)
-			wrong := b.lockerOf(b.withOtherC(renamed{staging.memory[server], "c"}))
+			wrong := b.lockerOf(b.withOtherC(&alias{staging.memory[server], "c"}))
 			requireOneHolder(t, 2*time.Minute, 2*time.Second, b.locker(), wrong)
 			if err := wrong.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "another deployment") {
 				t.Errorf("with staging's server %d, Check returned %v", server, err)

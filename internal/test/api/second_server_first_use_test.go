@@ -30,7 +30,7 @@ func TestFirstClientThatListsAServerTwiceLeavesTheSetUsable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, 3, quorum.Consensus(), memstore.Forgetful())
 		b.inject(storetest.Always(storetest.Latency(time.Millisecond)), 1)
-		wrong := b.lockerOf(b.withOtherC(renamed{b.memory[1], "c"}))
+		wrong := b.lockerOf(b.withOtherC(&alias{b.memory[1], "c"}))
 		countHolders(t, "other", wrong)
 		closeNow(t, wrong)
 		right, failed := b.locker(), 0

@@ -8,7 +8,7 @@ import (
 // One client has the address of b in the DSN of c. The servers a and b are still a quorum for everyone.
 func TestServerListedTwiceByOneClientKeepsVoting(t *testing.T) {
 	inUsedSet(t, func(t *testing.T, b *bed) {
-		right, wrong := b.locker(), b.lockerOf(b.withOtherC(renamed{b.memory[1], "c"}))
+		right, wrong := b.locker(), b.lockerOf(b.withOtherC(&alias{b.memory[1], "c"}))
 		failed := 0
 		var last error
 		for range 60 {

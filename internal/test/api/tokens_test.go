@@ -249,18 +249,11 @@ func TestNewKeysNeedNoConfirmationInSteadyState(t *testing.T) {
 	})
 }
 
-// unreachableStore is a memory store whose record cannot be read.
-type unreachableStore struct{ *memstore.Store }
-
-func (unreachableStore) ReadStep(context.Context, quorum.Request) (quorum.Step, error) {
-	return quorum.Step{}, quorum.Undelivered(errors.New("connection refused"))
-}
-
 func TestInitWithAnUnreachableMinoritySucceedsWhateverTheTiming(t *testing.T) {
 	for _, headStart := range []time.Duration{0, time.Millisecond, 30 * time.Second} {
 		for used, limit := range map[bool]time.Duration{false: time.Minute, true: 2 * time.Minute} {
 			inLossyBubble(t, 3, func(t *testing.T, b *bed) {
-				b.set = mustCombine(t, quorum.Consensus(), b.memory[0], b.memory[1], unreachableStore{b.memory[2]})
+				b.inject(onVerb(storetest.VerbReadStep, refuseConnection), 2)
 				for _, m := range b.memory {
 					m.Restart(used)
 				}

@@ -163,7 +163,7 @@ func TestRunningJobIsRecordedOnlyWithADurableStore(t *testing.T) {
 			inVolatileBubble(t, "vvd", func(t *testing.T, b volatileBed) {
 				b.down(1)
 				err := b.client(0, 1, 2).Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
-					b.up(1)
+					b.heal(1)
 					b.inject(storetest.Always(storetest.Latency(200*time.Millisecond)), 2)
 					if durableFails {
 						b.down(2)

@@ -312,7 +312,7 @@ func TestStoreWithIncompleteValuesAddsNoFailureTolerance(t *testing.T) {
 		b.shortLived(func(l *quorum.Locker) { must(t, l, "plain", quorum.Wait(0)) })
 
 		b.memory[1].Restart(false) // an empty server replaces the dead one
-		b.up(1)
+		b.heal(1)
 		if ran := b.runJobs(2); ran == 0 || !b.lossReported() {
 			t.Errorf("%d jobs ran; loss reported: %v", ran, b.lossReported())
 		}
