@@ -79,7 +79,7 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// Page writes a web page that shows the run's leases, faults and messages. It requires
+// Page writes a web page that shows the run's outcome, leases, faults and messages. It requires
 // [Config.Trace], which [Shrink] sets.
 func (r *Report) Page(out io.Writer) error {
 	if r.world == nil || r.world.Trace == nil {
@@ -87,7 +87,13 @@ func (r *Report) Page(out io.Writer) error {
 	}
 	trace := *r.world.Trace
 	trace.Keys = r.names
-	return simpage.Page(out, simpage.Show{Title: fmt.Sprintf("Seed %d", r.Seed), Trace: &trace, Violations: r.world.Violations})
+	show := simpage.Show{Title: fmt.Sprintf("Seed %d", r.Seed), Trace: &trace, Violations: r.world.Violations}
+	for _, v := range r.Violations {
+		if concernsWrites(v) {
+			show.External = append(show.External, simpage.Violation{Check: v.Check, At: v.At, Text: v.Text})
+		}
+	}
+	return simpage.Page(out, show)
 }
 
 // writeEvents maps the write events of jobs to trace events.

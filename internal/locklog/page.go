@@ -30,7 +30,6 @@ func (l *Logs) Page(out io.Writer, v *Verdict) error {
 		key, at = f.Key, f.At.UnixNano()
 		_, holders, _ := strings.Cut(f.String(), "\n")
 		show.Title, show.Text = fmt.Sprintf("%q: %s", f.Key, f.summary()), strings.ReplaceAll(holders, "\n", "\n\n")
-		show.Violations = []sim.Violation{{Checker: checkers[f.Check], Text: f.summary()}}
 	} else {
 		latest := int64(0)
 		for id, lease := range l.leases {
@@ -58,18 +57,24 @@ func (l *Logs) Page(out io.Writer, v *Verdict) error {
 	for i := range all {
 		d.add(i+1, &all[i])
 	}
-	if show.Violations != nil {
-		d.trace.Events = append(d.trace.Events, sim.Event{What: sim.Breaks, At: time.Duration(at - d.start), Client: -1, Store: -1})
-	}
 	slices.SortStableFunc(d.trace.Events, func(a, b sim.Event) int { return cmp.Compare(a.At, b.At) })
 	last := d.trace.Events[len(d.trace.Events)-1].At
 	d.trace.Config = sim.Config{Clients: len(d.trace.Names), Keys: 1, Duration: last + time.Second}
 	show.Trace = d.trace
+	for _, f := range v.Findings {
+		if at := time.Duration(f.At.UnixNano() - d.start); f.Key == key && at >= 0 && at <= last {
+			show.External = append(show.External, simpage.Violation{Check: f.Check, At: at, Text: f.summary()})
+		}
+	}
+	switch {
+	case len(v.Unclear) > 0:
+		show.Inconclusive = "the logs do not show whether two clients held a lock at the same time"
+	case len(v.Blind) > 0:
+		show.Inconclusive = "the logs are incomplete"
+	}
 	show.Text += fmt.Sprintf("\n\nTimes are relative to %s UTC.", time.Unix(0, d.start).UTC().Format("2006-01-02 15:04:05.000"))
 	return simpage.Page(out, show)
 }
-
-var checkers = map[string]sim.Checker{"exclusion": sim.Exclusion, "sharing": sim.Sharing, "order": sim.Order, "unique": sim.Unique}
 
 // around returns the spans of a lock near the given time, in chronological order.
 func (l *Logs) around(key string, at int64) []span {

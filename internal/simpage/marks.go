@@ -3,6 +3,8 @@ package simpage
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/sim"
@@ -21,13 +23,12 @@ type mark struct {
 
 // severe reports whether the mark's label has priority over others.
 func (m *mark) severe() bool {
-	return m.class == "bad" || m.class == "write bad" || m.class == "write rejected"
+	return m.class == warn || m.class == "write bad" || m.class == "write rejected"
 }
 
 // findMarks collects the marks and places their labels, the most severe first.
 func (l *layout) findMarks(w *describer) {
 	left := map[uint64]time.Duration{} // when each write was sent
-	highest := map[int]int64{}         // highest token that the resource without checks accepted
 	add := func(i int, lane *lane, class, text string) {
 		if at := w.trace.Events[i].At; !l.shows(at, at) {
 			return
@@ -44,12 +45,10 @@ func (l *layout) findMarks(w *describer) {
 			switch {
 			case e.What == sim.WriteFails:
 				class, text = "write rejected", "rejected: token "+w.token(e.Token)
+			case e.Stale, !e.Fenced && w.violatedAt(e.At, "stale"):
+				class, text = "write bad", "stale write"
 			case e.Fenced:
 				text = "token " + w.token(e.Token)
-			case e.Stale, !w.trace.Config.IsRedlock() && e.Token < highest[e.Key]:
-				class, text = "write bad", "stale write"
-			default:
-				highest[e.Key] = e.Token
 			}
 			lane := l.unfenced
 			if e.Fenced || e.What == sim.WriteFails {
@@ -59,21 +58,24 @@ func (l *layout) findMarks(w *describer) {
 		case sim.Asks, sim.Retries:
 			add(i, l.clients[e.Client], "ask", "")
 		case sim.Fails:
-			add(i, l.clients[e.Client], "bad", w.failure(e))
+			add(i, l.clients[e.Client], warn, w.failure(e))
 		case sim.Loses:
-			add(i, l.clients[e.Client], "bad", "lost: "+sim.ReasonName(e.Reason))
+			add(i, l.clients[e.Client], warn, "lost: "+sim.ReasonName(e.Reason))
 		case sim.GivesBack:
-			add(i, l.clients[e.Client], "good", "releases")
+			add(i, l.clients[e.Client], good, "releases")
 		case sim.Misses:
-			add(i, l.clients[e.Client], "bad", "")
+			add(i, l.clients[e.Client], warn, "")
 		}
 	}
 	for _, severe := range []bool{true, false} {
 		for i := range l.marks {
 			m := &l.marks[i]
 			if m.severe() == severe && m.text != "" {
-				x := l.axis.place(w.trace.Events[m.event].At)
-				places := l.labelPositions(x, 2, m.text)
+				e := &w.trace.Events[m.event]
+				places := l.labelPositions(l.axis.place(e.At), 2, m.text)
+				if e.What == sim.Fails { // above a lease, the reason would seem to describe that lease
+					places = slices.DeleteFunc(places, func(s span) bool { return l.holdsDuring(e.Client, s) })
+				}
 				row, at := m.lane.labelRows.put(maxLabelRows, places...)
 				m.row = row
 				if row >= 0 {
@@ -82,6 +84,11 @@ func (l *layout) findMarks(w *describer) {
 			}
 		}
 	}
+}
+
+// holdsDuring reports whether a client has a lease in a part of the axis.
+func (l *layout) holdsDuring(client int, s span) bool {
+	return slices.ContainsFunc(l.held[client], func(b bar) bool { return l.place(b.from) < s.to && s.from < l.place(b.to) })
 }
 
 // drawMarks draws starts and ends at the clients, and writes at the resources.
@@ -97,11 +104,7 @@ func (p *diagram) drawMarks() {
 		fmt.Fprintf(p, `<g class="%s" data-e="%d">%s<circle cx="%.1f" cy="%.1f" r="%g"/></g>`,
 			class, m.event, title("%s  %s", seconds(e.At), p.w.event(e)), x, y, radius)
 		if m.text != "" && m.row >= 0 {
-			color := "word"
-			if m.class == "bad" || m.class == "write bad" {
-				color = "word badword"
-			}
-			p.write(color, m.x, m.lane.top-3-labelRow*float64(m.row), m.text)
+			p.write("word "+strings.TrimPrefix(m.class, "write "), m.x, m.lane.top-3-labelRow*float64(m.row), m.text)
 		}
 	}
 }
@@ -127,6 +130,7 @@ func (p *diagram) writes() {
 type warning struct {
 	event    int // index of the violation's event, or -1
 	from, to time.Duration
+	severity string
 	text     string
 	row      int
 	x        float64
@@ -134,17 +138,21 @@ type warning struct {
 
 // findWarnings collects the first warning of each checker and places the labels.
 func (l *layout) findWarnings(w *describer) {
-	reported := map[sim.Checker]bool{}
+	reported := map[string]bool{}
 	for i := range w.trace.Events {
 		if e := &w.trace.Events[i]; e.What == sim.Breaks && l.shows(e.At, e.At) {
-			if c := w.violations[e.Violation].Checker; !reported[c] {
+			if c := w.violations[e.Violation].Check; !reported[c] {
 				reported[c] = true
-				l.warningMarks = append(l.warningMarks, warning{event: i, from: e.At, to: e.At, text: "violation: " + c.String()})
+				l.warningMarks = append(l.warningMarks, warning{event: i, from: e.At, to: e.At, severity: bad, text: "violation: " + c})
 			}
 		}
 	}
 	for _, b := range conflicts(l.held) {
-		l.warningMarks = append(l.warningMarks, warning{event: -1, from: b.from, to: b.to, text: "two holders of " + w.trace.Key(b.key)})
+		o := warning{event: -1, from: b.from, to: b.to, severity: warn, text: "leases of " + w.trace.Key(b.key) + " overlap"}
+		if slices.ContainsFunc(w.violations, func(v Violation) bool { return v.isOverlap() && b.from <= v.At && v.At <= b.to }) {
+			o.severity, o.text = bad, "two holders of "+w.trace.Key(b.key)
+		}
+		l.warningMarks = append(l.warningMarks, o)
 	}
 	for i := range l.warningMarks {
 		o := &l.warningMarks[i]
@@ -161,7 +169,7 @@ func (p *diagram) drawWarnings() {
 	for _, o := range p.warningMarks {
 		x1, x2 := p.place(o.from), p.place(o.to)
 		if o.event < 0 {
-			p.rect("both", x1, x2, p.warnings.first, p.lastClient()-p.warnings.first+4, title("%s at the same time", o.text))
+			p.rect("both "+o.severity, x1, x2, p.warnings.first, p.lastClient()-p.warnings.first+4, title("%s, from %s to %s", o.text, seconds(o.from), seconds(o.to)))
 		} else {
 			fmt.Fprintf(p, `<g class="broken" data-e="%d">%s`, o.event, title("%s  %s", seconds(o.from), p.w.event(&p.t.Events[o.event])))
 			p.line("hit", x1, p.time+18, x1, p.height)
@@ -169,7 +177,7 @@ func (p *diagram) drawWarnings() {
 			p.WriteString("</g>")
 		}
 		if o.row >= 0 {
-			p.write("warning", o.x, p.warnings.top-3-labelRow*float64(o.row), o.text)
+			p.write("word "+o.severity, o.x, p.warnings.top-3-labelRow*float64(o.row), o.text)
 		}
 	}
 }

@@ -36,39 +36,60 @@ type Show struct {
 	Violations []sim.Violation
 	From, To   time.Duration // the part to draw; To is Config.Duration if it is 0
 	Beside     *Show         // an optional second run, drawn below with its title, for the same times
+
+	External     []Violation // violations that the simulator did not find itself, so Trace has no events for them
+	Inconclusive string      // why the absence of violations proves nothing; optional
 }
 
 // draw lays out and renders the diagram.
 func (s *Show) draw() *diagram { return s.drawOn(s.axis()) }
 
-func (s *Show) drawOn(a *axis) *diagram { return draw(newDescriber(s.Trace, s.Violations), a) }
+func (s *Show) drawOn(a *axis) *diagram {
+	trace := *s.Trace
+	trace.Events = slices.Clone(trace.Events)
+	for i, v := range s.External {
+		trace.Events = append(trace.Events, sim.Event{What: sim.Breaks, At: v.At, Client: -1, Store: -1, Violation: len(s.Violations) + i})
+	}
+	slices.SortStableFunc(trace.Events, chronologically)
+	w := newDescriber(&trace, s.Violations)
+	w.violations = append(w.violations, s.External...)
+	return draw(w, a)
+}
+
+func chronologically(a, b sim.Event) int { return cmp.Compare(a.At, b.At) }
 
 // axis returns the time axis of the page. Two runs share it, so that equal times line up.
 func (s *Show) axis() *axis {
 	events := s.Trace.Events
 	if s.Beside != nil {
 		events = slices.Concat(events, s.Beside.Trace.Events)
-		slices.SortStableFunc(events, func(a, b sim.Event) int { return cmp.Compare(a.At, b.At) })
+		slices.SortStableFunc(events, chronologically)
 	}
 	return newAxis(events, s.From, cmp.Or(s.To, s.Trace.Config.Duration))
 }
 
+// content is the data of the page's template.
 type content struct {
 	Show
 	Paragraphs []string
 	Summary    string
-	Outcome    string
-	Even       bool // the time axis is not compressed
-	Fenced     bool // the diagram has a row for the resource that checks tokens
+	Runs       []*run  // the run of Show, followed by that of Beside
+	Even       bool    // the time axis is not compressed
+	Fenced     bool    // the diagram has a row for the resource that checks tokens
+	Focus      float64 // the initial scroll position of all diagrams
+	Legend     []legendEntry
+}
+
+// run is the outcome, the picture and the events of one trace.
+type run struct {
+	Caption    string // empty if the page has only one run
+	Outcome    outcome
 	Lanes      []Lane
 	Height     float64
-	Focus      float64       // the initial scroll position of both diagrams
 	Picture    template.HTML // safe, because draw escapes all texts
-	Legend     []legendEntry
 	Steps      []step
-	Background bool     // there are messages that are hidden at first
-	Stepped    bool     // a token belongs to a later step
-	Other      *content // the second diagram
+	Background bool // there are messages that are hidden at first
+	Stepped    bool // a token belongs to a later step
 }
 
 // step is an event to which the keyboard can jump.
@@ -84,30 +105,31 @@ type step struct {
 // Page writes a self-contained web page.
 func Page(out io.Writer, s Show) error {
 	p := s.draw()
-	c := newContent(s, p)
-	pictures, diagrams := c.Picture, []*diagram{p}
+	first := newRun(&s, p)
+	c := &content{Show: s, Summary: describeConfig(s.Trace), Runs: []*run{first}, Even: p.even, Fenced: p.fenced != nil}
+	for text := range strings.SplitSeq(strings.TrimSpace(s.Text), "\n\n") {
+		c.Paragraphs = append(c.Paragraphs, strings.ReplaceAll(text, "\n", " "))
+	}
+	pictures, diagrams := first.Picture, []*diagram{p}
 	if s.Beside != nil {
 		other := s.Beside.drawOn(p.axis)
-		c.Other = newContent(*s.Beside, other)
-		pictures, diagrams = pictures+c.Other.Picture, append(diagrams, other)
+		second := newRun(s.Beside, other)
+		first.Caption, second.Caption = "The scenario with quorum", s.Beside.Title
+		if s.Trace.Config.IsRedlock() {
+			first.Caption = "The scenario with plain Redlock"
+		}
+		c.Runs = append(c.Runs, second)
+		pictures, diagrams = pictures+second.Picture, append(diagrams, other)
 	}
 	c.Focus = focus(diagrams)
 	c.Legend = p.legend(pictures)
 	return page().Execute(out, c)
 }
 
-// newContent returns the texts, the picture and the events of one run.
-func newContent(s Show, p *diagram) *content {
-	c := &content{Show: s, Summary: describeConfig(s.Trace), Lanes: p.names, Height: p.height, Picture: template.HTML(p.String())}
-	c.Outcome = p.outcome()
-	c.Even = p.even
-	c.Fenced = p.fenced != nil
-	c.Background = p.hasBackground
-	for text := range strings.SplitSeq(strings.TrimSpace(s.Text), "\n\n") {
-		c.Paragraphs = append(c.Paragraphs, strings.ReplaceAll(text, "\n", " "))
-	}
-	for i := range s.Trace.Events {
-		e := &s.Trace.Events[i]
+func newRun(s *Show, p *diagram) *run {
+	c := &run{Outcome: p.outcome(s), Lanes: p.names, Height: p.height, Picture: template.HTML(p.String()), Background: p.hasBackground}
+	for i := range p.t.Events {
+		e := &p.t.Events[i]
 		if !p.shows(e.At, e.At) || endsInstantFault(s.Trace, e) {
 			continue
 		}
@@ -117,14 +139,7 @@ func newContent(s Show, p *diagram) *content {
 			continue
 		}
 		big := e.What > sim.TimedOut
-		class := ""
-		switch e.What {
-		case sim.FaultOn, sim.Breaks, sim.WriteFails, sim.Loses, sim.Fails:
-			class = "bad"
-		case sim.Acquires:
-			class = "good"
-		}
-		c.Steps = append(c.Steps, step{Event: i, X: p.place(e.At), Time: fmt.Sprintf("%.3f", e.At.Seconds()), Text: p.w.event(e), Big: big, Class: class})
+		c.Steps = append(c.Steps, step{Event: i, X: p.place(e.At), Time: fmt.Sprintf("%.3f", e.At.Seconds()), Text: p.w.event(e), Big: big, Class: severity(e)})
 	}
 	return c
 }
@@ -137,7 +152,7 @@ func IsPage(file []byte) bool { return bytes.Contains(file, []byte("· quorum si
 func focus(diagrams []*diagram) float64 {
 	for _, decisive := range []func(*sim.Event) bool{
 		func(e *sim.Event) bool { return e.What == sim.Breaks },
-		func(e *sim.Event) bool { return e.What == sim.WriteFails || (e.What == sim.WriteDone && e.Stale) },
+		func(e *sim.Event) bool { return e.What == sim.WriteFails || isStaleWrite(e) },
 		func(e *sim.Event) bool { return e.What == sim.FaultOn },
 	} {
 		for _, p := range diagrams {
@@ -149,26 +164,6 @@ func focus(diagrams []*diagram) float64 {
 		}
 	}
 	return 0
-}
-
-// outcome states whether the diagram shows overlapping holders and stale writes.
-func (p *diagram) outcome() string {
-	holders := "no overlapping holders"
-	if slices.ContainsFunc(conflicts(p.held), func(b bar) bool { return p.shows(b.from, b.to) }) {
-		holders = "two holders at the same time"
-	}
-	hasMark := func(class string) bool {
-		return slices.ContainsFunc(p.marks, func(m mark) bool { return m.class == class })
-	}
-	switch {
-	case p.unfenced == nil:
-		return holders
-	case !hasMark("write bad"):
-		return holders + ", and no stale write"
-	case hasMark("write rejected"):
-		return holders + ", and a stale write that only fencing rejects"
-	}
-	return holders + ", and a stale write"
 }
 
 // background reports whether an event belongs to a message without a lock.

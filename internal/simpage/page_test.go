@@ -170,10 +170,11 @@ func TestComparisonSharesTheAxisAndStatesEachOutcome(t *testing.T) {
 		}}
 	}
 	var page bytes.Buffer
-	if err := Page(&page, Show{Trace: run(40 * time.Second), Beside: &Show{Title: "other", Trace: run(5 * time.Second)}}); err != nil {
+	other := &Show{Title: "other", Trace: run(5 * time.Second), External: []Violation{{Check: "exclusion", At: 5 * time.Second}}}
+	if err := Page(&page, Show{Trace: run(40 * time.Second), Beside: other}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"quorum: no overlapping holders<", "other: two holders at the same time<"} {
+	for _, want := range []string{"quorum: <strong>No guarantee was broken<", "other: <strong>A guarantee was broken: exclusion<"} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks the heading %q", want)
 		}
@@ -203,7 +204,7 @@ func TestPageOpensOnAStaleWriteAndDistinguishesItsRejection(t *testing.T) {
 	}
 	for _, want := range []string{
 		fmt.Sprintf(`data-focus="%.0f"`, show.draw().place(late)), `<g class="write rejected" data-e`, `<g class="write bad" data-e`,
-		">write rejected by fencing<", ">stale write accepted<", "a stale write that only fencing rejects",
+		">write rejected by fencing<", ">stale write accepted<", "The resource with fencing accepted no stale write",
 	} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)

@@ -40,7 +40,7 @@ func draw(w *describer, a *axis) *diagram {
 	for _, l := range p.labels {
 		fmt.Fprintf(p, `<text class="%s" x="%.1f" y="%.1f">%s</text>`, l.class, l.x, l.y, html.EscapeString(l.text))
 	}
-	fmt.Fprintf(p, `<line id="now" class="now" x1="0" x2="0" y1="0" y2="%.0f"/></g></svg>`, p.height)
+	fmt.Fprintf(p, `<line class="now" x1="0" x2="0" y1="0" y2="%.0f"/></g></svg>`, p.height)
 	return p
 }
 

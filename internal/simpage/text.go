@@ -64,7 +64,7 @@ func count(n int, noun string) string {
 // describer describes the events of a trace in sentences.
 type describer struct {
 	trace      *sim.Trace
-	violations []sim.Violation
+	violations []Violation
 	step       int64 // the lowest step in the trace; tokens are shown relative to it
 	verbs      map[uint64]string
 
@@ -72,7 +72,10 @@ type describer struct {
 }
 
 func newDescriber(t *sim.Trace, violations []sim.Violation) *describer {
-	w := &describer{trace: t, violations: violations, step: -1, verbs: map[uint64]string{}}
+	w := &describer{trace: t, step: -1, verbs: map[uint64]string{}}
+	for _, v := range violations {
+		w.violations = append(w.violations, Violation{Check: v.Checker.String(), At: v.At, Text: v.Text})
+	}
 	w.expiredGrants = expiredGrants(t)
 	w.blockedByQuarantine = blockedByQuarantine(t)
 	w.tokenJumps = tokenJumps(t)
@@ -179,7 +182,7 @@ func (w *describer) fact(e *sim.Event) string {
 		return "all faults end"
 	case sim.Breaks:
 		v := w.violations[e.Violation]
-		return "VIOLATION: " + v.Checker.String() + ": " + v.Text
+		return "VIOLATION: " + v.Check + ": " + v.Text
 	}
 	return e.What.String()
 }

@@ -135,7 +135,7 @@ func open(t *testing.T, root context.Context, file, title string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := read(t, ctx, "#said")
+	before := read(t, ctx, "output")
 	first := press(t, ctx, kb.ArrowRight)
 	second := press(t, ctx, kb.ArrowRight)
 	back := press(t, ctx, kb.ArrowLeft)
@@ -174,7 +174,7 @@ func press(t *testing.T, ctx context.Context, key string) string {
 	if err := chromedp.Do(ctx, chromedp.KeyEvent(key)); err != nil {
 		t.Fatal(err)
 	}
-	return read(t, ctx, "#said")
+	return read(t, ctx, "output")
 }
 
 // elementCounts counts the elements of a page.
@@ -201,6 +201,6 @@ const countElements = `(() => {
   return {
     covered: texts.filter((a, i) => texts.slice(0, i).some(b => covers(a, b))).length,
     lanes: document.querySelectorAll(".names div").length, bars: count(".belief, .vote"), arrows: count(".msg"),
-    steps: document.querySelectorAll("#steps li").length, titles: count("title"), outside: out.length,
+    steps: document.querySelectorAll(".notes li").length, titles: count("title"), outside: out.length,
   };
 })()`
