@@ -155,7 +155,6 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
 	}
-	findings = append(findings, s.longHoldFindings(ctx, list)...)
 	restarted := s.restarted(ctx, last)
 	for k, store := range last.Stores {
 		listed := list.Stores[k].Err
@@ -244,24 +243,6 @@ func (s *session) handoverHint(ctx context.Context, status quorum.StoreStatus, s
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.callLimit, core.MaxDefaultCallLimit))
 	defer cancel()
 	return hinter.HandoverHint(ctx)
-}
-
-// longHoldFindings reports the [stuckHolderNote] for all locks, and whether it may have missed some.
-// list is a listing of at most one. A long hold may be intended, so these do not affect the exit code.
-func (s *session) longHoldFindings(ctx context.Context, list *view.Scan) (all []finding) {
-	if list.Truncated {
-		var err error
-		if list, err = s.listQuickly(ctx); err != nil {
-			return nil
-		}
-		if list.TimedOut || list.Truncated { // other causes are findings of the stores
-			all = append(all, hintFinding("", "not all locks were checked for stuck holders: "+list.Gap()+"; run quorum list --max 0 --wait 5m to see them all"))
-		}
-	}
-	if text := stuckHolderNote(view.Locks(list.Listing), s.set.maxTTL); text != "" {
-		all = append(all, finding{severity: healthy, text: text})
-	}
-	return all
 }
 
 func votingFinding(status *quorum.Status) finding {

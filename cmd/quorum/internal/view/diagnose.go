@@ -2,9 +2,7 @@ package view
 
 import (
 	"errors"
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
@@ -61,31 +59,4 @@ func KindOf(s quorum.StoreStatus) failure.Kind {
 		return failure.Quarantined
 	}
 	return failure.Of(s.Err)
-}
-
-// Hold describes the holder of a key, the age of its lease, and its waiters.
-type Hold struct {
-	Key    string // as stored, which may not be printable
-	Holder Holder // the holder with the most votes
-	Lock   Lock
-}
-
-// HoldOf returns the hold of a key, or nil if the key is not held.
-func HoldOf(status *quorum.Status) *Hold {
-	l := newLock(status, time.Now())
-	if !l.Held || len(l.Holders) == 0 || IsMarker(status) {
-		return nil
-	}
-	return &Hold{status.Key, l.Holders[0], l}
-}
-
-func (h *Hold) String() string {
-	text := fmt.Sprintf("%q has been held by %s for %s", h.Key, h.Holder.displayName(), Time(h.Holder.Age.Round(time.Second)))
-	switch h.Lock.Waiting {
-	case 0:
-		return text
-	case 1:
-		return text + ", and 1 client is waiting"
-	}
-	return fmt.Sprintf("%s, and %d clients are waiting", text, h.Lock.Waiting)
 }

@@ -149,7 +149,7 @@ func (h Holder) displayName() string { return cmp.Or(h.Label, "an unlabeled hold
 func forcedBy(status *quorum.Status, owner string) (forced bool, label string) {
 	for _, s := range status.Stores {
 		if by, ok := s.State.Forced[owner]; ok {
-			return true, labelText(by)
+			return true, ShortLabel(by)
 		}
 	}
 	return false, ""

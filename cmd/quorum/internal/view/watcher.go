@@ -39,6 +39,7 @@ type Watcher struct {
 	mu       sync.Mutex // also guards Locker and Readers once Run or Poll is called
 	now      Snapshot
 	history  history
+	ages     Ages
 	scan     *Scan     // the latest listing, or nil
 	reopened time.Time // when Reopen was last called
 }
@@ -150,7 +151,7 @@ func (w *Watcher) pollStores(ctx context.Context) {
 		s.At = now
 		s.Given = CanLock(status)
 		s.Answer = Availability(status)
-		s.Spare = spare
+		s.Spare, s.Warning = spare, LossText(status)
 		s.Need, s.Stores = need.Need, stores
 		if w.scan != nil {
 			s.Held = heldText(w.scan, s.Given)
@@ -167,7 +168,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		return
 	}
 	list := scan.Listing
-	list.Names = slices.DeleteFunc(Locks(list), IsMarker)
+	list.Names = slices.DeleteFunc(list.Names, IsMarker)
 	w.mu.Lock()
 	vanished := w.history.vanished(list)
 	w.mu.Unlock()
@@ -186,15 +187,15 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 			delete(w.history.held, name)
 		}
 		w.scan = scan
-		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), nil
-		for _, status := range list.Names {
-			l := newLock(status, now)
-			w.history.recordLock(now, status, &l, s.Need)
-			if len(l.Holders) > 0 {
-				s.Locks = append(s.Locks, l)
+		locks := make([]Lock, len(list.Names))
+		for i, status := range list.Names {
+			locks[i] = newLock(status, now)
+			if !isInternal(status.Key) {
+				w.history.recordLock(now, status, &locks[i], s.Need)
 			}
 		}
-		sortLocks(s.Locks)
+		w.ages.Keep(locks, now, list.Complete)
+		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), rowsOf(locks)
 	})
 }
 

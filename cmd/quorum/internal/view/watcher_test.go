@@ -96,7 +96,7 @@ func TestSnapshotShowsHoldersAndWaiters(t *testing.T) {
 		first := f.acquire("report", quorum.Label("alice\u202e"))
 		go func() { _, _ = f.locks.Acquire(t.Context(), "report") }()
 		s = f.after(20 * time.Second)
-		if len(s.Locks) != 1 || s.Held != "1 lock is held" {
+		if len(s.Locks) != 1 || s.Held != "1 lock is held, 1 with waiters" {
 			t.Fatalf("with one lock: %+v", s)
 		}
 		l := s.Locks[0]

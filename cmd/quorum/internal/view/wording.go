@@ -13,11 +13,14 @@ import (
 
 // Availability states whether a quorum is available.
 func Availability(status *quorum.Status) string {
-	state := "available"
-	if !CanLock(status) {
-		state = "unavailable"
+	count := fmt.Sprintf("%d of %d stores can vote", CountVoting(status), len(status.Stores))
+	switch {
+	case CanLock(status):
+		return "quorum available: " + count
+	case HasMismatch(status.Stores): // other clients may still have a quorum
+		return "quorum unavailable: " + count
 	}
-	return fmt.Sprintf("quorum %s: %d of %d stores can vote", state, CountVoting(status), len(status.Stores))
+	return "no lock can be granted (quorum unavailable: " + count + ")"
 }
 
 var failureStates = map[failure.Kind]string{
@@ -77,26 +80,42 @@ func nextFailure(status *quorum.Status) string {
 
 // HeldSummary states how many locks are held, or why that is unknown. canLock is whether a quorum is available.
 func HeldSummary(list *Scan, canLock bool) string {
-	switch {
-	case CountHeld(list.Listing) > 0:
-		return heldCount(list.Listing) + "; run quorum list for details"
+	switch held := heldCount(list.Listing); {
+	case held != "":
+		return held + "; run quorum list for details"
 	case list.Complete:
 		return NoLocks(list.Listing)
 	}
 	return "cannot list locks: " + list.gapOrOutage(canLock)
 }
 
-// heldCount describes a positive number of held locks.
+// heldCount describes the number of held locks, in which a semaphore counts once, and of those with
+// waiters. It is empty if no lock is held.
 func heldCount(list *quorum.Listing) string {
-	text := "1 lock is held"
-	if held := CountHeld(list); held != 1 {
-		text = fmt.Sprintf("%d locks are held", held)
+	held, awaited := 0, 0
+	for _, l := range Rows(list) {
+		if l.Held && !isMarker(l.Key) {
+			held, awaited = held+1, awaited+min(l.Waiting, 1)
+		}
+	}
+	text := fmt.Sprintf("%d locks are held", held)
+	switch held {
+	case 0:
+		return ""
+	case 1:
+		text = "1 lock is held"
+	}
+	if awaited > 0 {
+		text += fmt.Sprintf(", %d with waiters", awaited)
 	}
 	if !list.Complete {
 		return "at least " + text
 	}
 	return text
 }
+
+// SlotsInUse states how much of a semaphore is held.
+func SlotsInUse(held, size int) string { return fmt.Sprintf("%d of %d slots in use", held, size) }
 
 // NoLocks replaces an empty table of locks.
 func NoLocks(list *quorum.Listing) string {

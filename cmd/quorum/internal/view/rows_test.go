@@ -1,0 +1,123 @@
+package view_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/storetest"
+)
+
+// client returns another Locker, whose waiters have their own entries in the queues.
+func (f *fixture) client() *quorum.Locker {
+	var stores []quorum.Store
+	for _, s := range f.faulty {
+		stores = append(stores, s)
+	}
+	return f.locker(stores)
+}
+
+func TestSemaphoreIsOneRowWhoseWaitGrowsAcrossHandovers(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		held := make(chan *quorum.Slot, 7)
+		for range 7 {
+			gpu, err := f.client().Slots("gpu", 3)
+			if err != nil {
+				t.Fatal(err)
+			}
+			go func() {
+				if slot, err := gpu.Acquire(t.Context()); err == nil {
+					held <- slot
+				}
+			}()
+			f.after(time.Second)
+		}
+		f.after(time.Minute)
+		for waiting := 4; waiting >= 0; waiting-- {
+			s := f.after(5 * time.Second)
+			if len(s.Locks) != 1 || !strings.HasPrefix(s.Held, "1 lock is held") {
+				t.Fatalf("%s: %+v", s.Held, s.Locks)
+			}
+			l := s.Locks[0]
+			if l.Name != "gpu" || l.Who != "3 of 3 slots in use" || l.Waiting != waiting || (l.Waited > time.Minute) != (waiting > 0) {
+				t.Errorf("with %d waiters: %+v", waiting, l)
+			}
+			if h := l.Holders[2]; h.Slot != 3 || strings.Contains(h.Label, "slots=") {
+				t.Errorf("the last holder is %+v", h)
+			}
+			if err := (<-held).Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if s := f.after(5 * time.Second); s.Locks[0].Who != "2 of 3 slots in use" || len(s.Recent) > 0 {
+			t.Errorf("locks: %+v; changes: %q", s.Locks, changeLog(s))
+		}
+	})
+}
+
+func TestKeysThatOnlyLookLikeSlotsKeepTheirRows(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.acquire("issue#1")
+		f.acquire("issue#2")
+		if s := f.after(3 * time.Second); len(s.Locks) != 2 || s.Locks[0].Name != "issue#1" {
+			t.Errorf("locks: %+v", s.Locks)
+		}
+	})
+}
+
+func TestSteadyReadersHaveAStableRow(t *testing.T) {
+	now := time.Now()
+	var votes []quorum.Holder
+	for i := range 3 {
+		votes = append(votes, quorum.Holder{Owner: fmt.Sprint(i), Mode: quorum.ModeShared, Since: now.Add(time.Duration(i-3) * time.Minute)})
+	}
+	leftover := quorum.Holder{Owner: "gone", Mode: quorum.ModeShared, Since: now.Add(-time.Hour)}
+	for range 3 {
+		votes = append(votes[1:], votes[0])
+		l := view.LockOf(&quorum.Status{Key: "k", Verdict: quorum.VerdictHeld, Stores: []quorum.StoreStatus{
+			{State: quorum.State{Time: now, Holders: append([]quorum.Holder{leftover}, votes...)}},
+			{State: quorum.State{Time: now, Holders: votes}},
+			{State: quorum.State{Time: now, Holders: votes[:1]}},
+		}})
+		if l.Who != "3 readers" || l.Age != 3*time.Minute || l.Holders[0].Owner != "0" {
+			t.Errorf("row: %+v", l)
+		}
+	}
+}
+
+// Each store has restarted, and has granted its vote again, by the second reading.
+func TestAgeDoesNotFallWhenAllVotesAreNew(t *testing.T) {
+	var ages view.Ages
+	now := time.Now()
+	read := func(owner string, voteAge time.Duration) time.Duration {
+		now = now.Add(time.Minute)
+		locks := []view.Lock{{Key: "k", Held: true, Holders: []view.Holder{{Owner: owner, Age: voteAge}}}}
+		ages.Keep(locks, now, true)
+		return locks[0].Age
+	}
+	read("leader", time.Hour)
+	ages.Keep(nil, now, false)
+	if age := read("leader", time.Second); age != time.Hour+time.Minute {
+		t.Errorf("the same holder has the age %v", age)
+	}
+	if age := read("successor", time.Second); age != time.Second {
+		t.Errorf("a new holder has the age %v", age)
+	}
+}
+
+func TestOutageSaysThatNoLockCanBeGranted(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.acquire("report", quorum.AskOrder(quorum.AllAtOnce))
+		for _, s := range f.faulty[1:] {
+			s.Set(storetest.Always(storetest.Fail(context.DeadlineExceeded)))
+		}
+		s := f.after(5 * time.Second)
+		if !strings.HasPrefix(s.Answer, "no lock can be granted") || len(s.Locks) != 1 || strings.Contains(s.Held, "cannot list") {
+			t.Errorf("%q, %q, locks: %+v", s.Answer, s.Held, s.Locks)
+		}
+	})
+}
