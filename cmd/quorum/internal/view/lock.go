@@ -20,7 +20,7 @@ type Lock struct {
 	Who     string        `json:"who"`     // the holders in a few words, such as a label, "3 readers" or "3 of 3 slots in use"
 	Age     time.Duration `json:"age"`     // of the oldest holder
 	Holders []Holder      `json:"holders"` // the oldest with a quorum first; for a semaphore, in the order of the slots
-	Votes   []string      `json:"votes"`   // each store's vote, in the order of Stores; for a semaphore, on one slot
+	Votes   []string      `json:"votes"`   // each store's vote, in the order of Voters; for a semaphore, on one slot
 	Waiting int           `json:"waiting"`
 	Waited  time.Duration `json:"waited"` // the longest wait
 	Slots   int           `json:"slots"`  // the size of a semaphore, or 0 for a plain lock

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
@@ -77,12 +78,12 @@ func (w *Watcher) Run(ctx context.Context) {
 		for ctx.Err() == nil {
 			before := w.calls()
 			w.pollLocks(ctx)
-			wait(ctx, max(w.Interval, time.Duration(w.calls()-before)*time.Second/requestRate))
+			delay.Sleep(ctx, max(w.Interval, time.Duration(w.calls()-before)*time.Second/requestRate))
 		}
 	})
 	for ctx.Err() == nil {
 		w.pollStores(ctx)
-		wait(ctx, w.Interval)
+		delay.Sleep(ctx, w.Interval)
 	}
 	locks.Wait()
 }
@@ -93,14 +94,6 @@ func (w *Watcher) Poll(ctx context.Context) *Snapshot {
 	w.pollLocks(ctx)
 	w.pollStores(ctx)
 	return w.Snapshot()
-}
-
-// wait sleeps for d or until ctx is canceled.
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // calls returns the highest request count of any store.
@@ -172,19 +165,22 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 	w.mu.Lock()
 	vanished := w.history.vanished(list)
 	w.mu.Unlock()
-	ended := make([]*quorum.Status, min(len(vanished), maxInspectVanished))
+	ended := make([]*quorum.Status, len(vanished))
 	var wg sync.WaitGroup
-	for i := range ended {
-		wg.Go(func() { ended[i], _ = locker.Inspect(writeprobe.Skip(limited), vanished[i]) }) // cannot fail: the keys came from a listing
+	for i, key := range vanished {
+		ended[i] = &quorum.Status{Key: key, Verdict: quorum.VerdictUnknown}
+		if i < maxInspectVanished {
+			wg.Go(func() { ended[i], _ = locker.Inspect(writeprobe.Skip(limited), key) }) // cannot fail: the keys came from a listing
+		}
 	}
 	wg.Wait()
 	w.update(func(now time.Time, s *Snapshot) {
 		for _, status := range ended {
 			l := newLock(status, now)
 			w.history.recordLock(now, status, &l, s.Need)
-		}
-		for _, name := range vanished {
-			delete(w.history.held, name)
+			if l.Held { // it is beyond MaxLocks, and no longer watched
+				delete(w.history.held, status.Key)
+			}
 		}
 		w.scan = scan
 		locks := make([]Lock, len(list.Names))
@@ -196,6 +192,13 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		}
 		w.ages.Keep(locks, now, list.Complete)
 		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), rowsOf(locks)
+		s.ListedAt, s.Gap, s.Voters = now, Printable(scan.Gap()), nil
+		if scan.Truncated {
+			s.Gap += " (--max)"
+		}
+		for _, store := range list.Stores {
+			s.Voters = append(s.Voters, Printable(store.Name))
+		}
 	})
 }
 

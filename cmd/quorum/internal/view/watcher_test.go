@@ -124,9 +124,13 @@ var process = regexp.MustCompile(` \([^)]* pid \d+\)`)
 
 func TestLossAndForceAreDetectedBetweenPolls(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
-		f.acquire("stuck", quorum.NoRenew(), quorum.Label("bob"))
+		stuck := f.acquire("stuck", quorum.Label("bob"))
 		f.acquire("taken", quorum.Label("carol"))
-		if s := f.after(11 * time.Second); s.Locks[0].Name != "stuck" || !strings.HasPrefix(s.Locks[0].Why, "not renewed for ") {
+		f.after(21 * time.Second)
+		for _, s := range f.faulty { // as if bob had crashed
+			s.Set(storetest.On(func(c storetest.Call) bool { return c.Request.Key == stuck.Key() && c.Verb != storetest.VerbInspect }, storetest.Fail(context.DeadlineExceeded)))
+		}
+		if s := f.after(10 * time.Second); s.Locks[0].Name != "stuck" || !strings.HasPrefix(s.Locks[0].Why, "not renewed for ") {
 			t.Errorf("the lock that is not being renewed is not flagged: %+v", s.Locks)
 		}
 		forced, err := f.locks.Force(t.Context(), "taken", quorum.Label("the operator"))
@@ -136,7 +140,7 @@ func TestLossAndForceAreDetectedBetweenPolls(t *testing.T) {
 		if err := forced.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s := f.after(8 * time.Second)
+		s := f.after(20 * time.Second)
 		want := "taken: forcibly acquired from carol by the operator\nstuck: expired because bob did not renew it"
 		if got := process.ReplaceAllString(changeLog(s), ""); got != want || len(s.Locks) > 0 {
 			t.Errorf("changes = %q, want %q; locks: %+v", got, want, s.Locks)

@@ -33,13 +33,20 @@ func Server(w *view.Watcher, host string) *http.Server {
 	return &http.Server{Handler: guard(host, handler(w)), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 1 << 16}
 }
 
+// reading is a snapshot with what the page needs to tell whether it is current.
+type reading struct {
+	*view.Snapshot
+	Now      time.Time     `json:"now"` // the browser's clock may differ
+	Interval time.Duration `json:"interval"`
+}
+
 func handler(w *view.Watcher) http.HandlerFunc {
 	return func(out http.ResponseWriter, r *http.Request) {
 		page, found := pages[r.URL.Path]
 		switch {
 		case r.URL.Path == "/snapshot":
 			out.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(out).Encode(w.Snapshot()) // fails only if the browser has disconnected
+			_ = json.NewEncoder(out).Encode(reading{w.Snapshot(), time.Now(), w.Interval}) // fails only if the browser has disconnected
 		case found:
 			text, _ := files.ReadFile(page[0]) // reading an embedded file cannot fail
 			out.Header().Set("Content-Type", page[1])

@@ -2,8 +2,9 @@
 (() => {
   const byID = id => document.getElementById(id);
   const maxLocks = 200; // further locks are reachable through the filter
+  const maxDelay = 10e9; // in nanoseconds; data that is overdue by more than this is marked as stale
   const opened = new Set();
-  let snapshot, drawn = -1, updatedAt = Date.now();
+  let snapshot;
 
   // make returns an element. Strings from the stores are inserted as text, never as HTML.
   function make(tag, className, ...content) {
@@ -12,6 +13,36 @@
     e.append(...content);
     return e;
   }
+
+  // keyed identifies an item of a list across polls.
+  function keyed(key, e) {
+    e.dataset.key = key;
+    return e;
+  }
+
+  // patch gives parent the wanted children, but keeps the existing nodes where it can. Replacing them
+  // would discard the selection, the focus and a click that is in progress.
+  function patch(parent, wanted) {
+    const identity = (node, i) => node.nodeName + (node.dataset?.key === undefined ? "@" + i : ":" + node.dataset.key);
+    const identities = wanted.map(identity), keep = new Set(identities), existing = new Map();
+    [...parent.childNodes].forEach((node, i) => keep.delete(identity(node, i)) ? existing.set(identity(node, i), node) : node.remove());
+    let next = parent.firstChild;
+    wanted.forEach((want, i) => {
+      const node = existing.get(identities[i]) ?? want;
+      if (node === next) next = next.nextSibling;
+      else parent.insertBefore(node, next);
+      if (node.isEqualNode(want)) return;
+      if (node instanceof Text) {
+        node.data = want.data;
+      } else {
+        node.className = want.className;
+        node.title = want.title;
+        patch(node, [...want.childNodes]);
+      }
+    });
+  }
+  const setText = (id, text) => patch(byID(id), text ? [new Text(text)] : []);
+
   const name = text => make("bdi", "", text);
   const capital = text => text.charAt(0).toUpperCase() + text.slice(1);
 
@@ -33,7 +64,7 @@
   };
 
   function drawStores(s) {
-    byID("stores").replaceChildren(...s.stores.map(store => {
+    patch(byID("stores"), s.stores.map(store => {
       const status = store.state === "votes" ? "available" : "";
       const took = store.state === "silent" ? "" : short(store.took);
       const since = isSet(store.since) ? `since ${clock(store.since)}${store.text && ": "}` : "";
@@ -48,79 +79,91 @@
 
   // picture draws one tile per store, with a frame around the granted votes.
   function picture(s, lock) {
-    const tiles = want => s.stores.flatMap((store, i) => (lock.votes[i] === "granted") === want
-      ? [make("div", "tile " + lock.votes[i], make("b", "", name(store.name)), make("span", "", voteLabels[lock.votes[i]]))] : []);
+    const tiles = want => s.voters.flatMap((store, i) => (lock.votes[i] === "granted") === want
+      ? [make("div", "tile " + lock.votes[i], make("b", "", name(store)), make("span", "", voteLabels[lock.votes[i]]))] : []);
     const granted = tiles(true), others = tiles(false);
     const count = granted.length + (granted.length === 1 ? " vote" : " votes");
-    const needed = s.need + " required";
+    const held = lock.held && granted.length >= s.need;
     const all = make("div", "picture");
-    all.append(make("div", lock.held ? "quorum" : "short",
-      make("p", "", lock.held ? `Quorum: ${count}, ${needed}` : `No quorum: ${count}, ${needed}`), make("div", "tiles", ...granted)));
+    all.append(make("div", held ? "quorum" : "short",
+      make("p", "", `${held ? "Quorum" : "No quorum"}: ${count}, ${s.need} required`), make("div", "tiles", ...granted)));
     if (others.length) all.append(make("div", "", make("p", "quiet", "Other stores"), make("div", "tiles", ...others)));
     return all;
   }
 
-  const holderText = h => [name(h.label || "unlabeled holder"), h.shared ? " (shared)" : ""];
-
-  function drawLock(s, lock) {
-    const first = lock.holders[0], others = lock.holders.length - 1;
-    const dots = make("span", "dots", ...lock.votes.map(v => make("i", "dot " + v)));
-    dots.title = `${first.votes} of ${s.stores.length} votes`;
-    const facts = make("span", "facts", ...holderText(first), others ? ` and ${others} more` : "",
-      ` · held for ${whole(first.age)} · ${whole(first.left)} left`);
-    const summary = make("summary", "", make("span", "name", name(lock.name)), dots, facts);
-    if (lock.waiting) facts.append(" ", make("span", "waiting", `${lock.waiting} waiting, longest for ${whole(lock.waited)}`));
-    if (lock.why) summary.append(make("span", "why", lock.why));
-    const details = make("details", "", summary);
-    const fill = () => details.append(make("div", "inside",
-      make("ul", "holders", ...lock.holders.map(h => make("li", "", ...(others ? [...holderText(h), " · "] : []),
-        make("span", "quiet", `token ${h.token} · held for ${whole(h.age)} · ${whole(h.left)} left unless renewed`)))),
-      picture(s, lock)));
-    if (opened.has(lock.name)) {
-      details.open = true;
-      fill();
-    }
-    details.addEventListener("toggle", () => {
-      if (details.open === opened.has(lock.name)) return;
-      if (details.open) {
-        opened.add(lock.name);
-        fill();
-      } else {
-        opened.delete(lock.name);
-        details.lastChild.remove();
-      }
-    });
-    const item = make("li", "", details);
-    item.dataset.name = lock.name;
-    return item;
+  function drawHolder(h) {
+    return make("li", "", h.slot ? `Slot ${h.slot}: ` : "", name(h.label || "unlabeled holder"), h.shared ? " (shared)" : "",
+      make("span", "quiet", ` · token ${h.token}`, ` · held for ${whole(h.age)} · ${whole(h.left)} left unless renewed`));
   }
 
+  function drawLock(s, lock) {
+    const key = `${lock.slots} ${lock.name}`; // a semaphore and a lock may have the same name
+    const dots = make("span", "dots", ...lock.votes.map(v => make("i", "dot " + v)));
+    dots.title = `${lock.votes.filter(v => v === "granted").length} of ${lock.votes.length} votes`;
+    const left = lock.holders.length === 1 && !lock.slots ? ` · ${whole(lock.holders[0].left)} left` : "";
+    const waiters = lock.waiting ? make("span", "waiting", `${lock.waiting} waiting, longest for ${whole(lock.waited)}`) : "no waiters";
+    const facts = make("span", "facts", name(lock.who), ` · held for ${whole(lock.age)}${left} · `, waiters);
+    const summary = make("summary", "", make("span", "name", name(lock.name)), dots, facts);
+    if (lock.why) summary.append(make("span", "why", lock.why));
+    const details = make("details", "", summary);
+    details.open = opened.has(key);
+    if (details.open) details.append(make("div", "inside", make("ul", "holders", ...lock.holders.map(drawHolder)), picture(s, lock)));
+    return keyed(key, make("li", "", details));
+  }
+
+  // searchable makes typed text comparable with keys and labels, in which the server has replaced invisible characters.
+  const searchable = text => text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, "?").replace(/\s+/g, " ").trim().toLowerCase();
+
   function drawLocks(s) {
-    const wanted = byID("find").value.trim().toLowerCase();
-    const fits = l => (l.name + "\n" + l.holders.map(h => h.label).join("\n")).toLowerCase().includes(wanted);
-    const found = (s.locks || []).filter(fits), list = byID("locks");
-    const focused = list.contains(document.activeElement) && document.activeElement.closest("li[data-name]").dataset.name;
-    byID("held").textContent = capital(s.held || "listing locks…");
-    list.replaceChildren(...found.slice(0, maxLocks).map(l => drawLock(s, l)));
-    if (focused) [...list.children].find(li => li.dataset.name === focused)?.querySelector("summary").focus({ preventScroll: true });
-    const hidden = found.length - maxLocks;
-    byID("more").textContent = hidden > 0 ? `${hidden} more locks are hidden. Use the filter to find them.`
-      : wanted && !found.length ? "No locks match the filter." : "";
-    byID("find").hidden = !(s.locks || []).length;
+    const all = s.locks ?? [], wanted = searchable(byID("find").value);
+    const texts = lock => [lock.name, ...lock.holders.flatMap(h => h.slot ? [h.label, `${lock.name}#${h.slot}`] : h.label)];
+    const found = all.filter(lock => texts(lock).some(text => searchable(text).includes(wanted)));
+    setText("held", capital(s.held || "listing locks…"));
+    patch(byID("locks"), found.slice(0, maxLocks).map(lock => drawLock(s, lock)));
+    const notes = [];
+    if (found.length > maxLocks) notes.push(`${found.length - maxLocks} more locks are hidden. Use the filter to find them.`);
+    if (wanted && !found.length) notes.push(s.gap ? "No listed lock matches the filter." : "No locks match the filter.");
+    if (wanted && s.gap) notes.push(`The list is incomplete: ${s.gap}. To look up any key, run quorum status KEY.`);
+    setText("more", notes.join(" "));
+    byID("find").hidden = !all.length && !byID("find").value;
   }
 
   function drawRecent(s) {
-    const all = (s.recent || []).map(c => make("li", c.bad ? "bad" : "", make("time", "", clock(c.at)), make("span", "text", name(c.text))));
-    byID("recent").replaceChildren(...(all.length ? all : [make("li", "quiet", "No store failures, lost locks or forced takeovers.")]));
+    const all = (s.recent ?? []).map(c => keyed(c.at + c.text, make("li", c.bad ? "bad" : "", make("time", "", clock(c.at)), make("span", "text", c.text))));
+    setText("to-recent", all.length ? `Events (${all.length})` : "Events");
+    patch(byID("recent"), all.length ? all : [make("li", "quiet", "No store failures, lost locks or forced takeovers.")]);
+  }
+
+  const titleMarks = { available: "", degraded: "! ", unavailable: "✕ ", stale: "? " };
+
+  // drawHeader sets the part of the page that is visible at every scroll position.
+  function drawHeader(state, answer, details) {
+    document.body.className = state;
+    document.title = `${titleMarks[state]}quorum: ${answer}`;
+    setText("answer", capital(answer));
+    setText("spare", details.filter(Boolean).map(capital).join(" · "));
+  }
+
+  // overdue returns the age of a reading that should have been replaced by now, and otherwise 0. It uses only the server's clock.
+  function overdue(s, time) {
+    const age = (Date.parse(s.now) - Date.parse(time)) * 1e6;
+    return isSet(time) && age > s.interval + maxDelay ? age : 0;
+  }
+
+  function drawHealth(s) {
+    const failing = s.stores.filter(store => store.state !== "votes").map(store => store.name);
+    const state = !s.given ? "unavailable" : failing.length ? "degraded" : "available";
+    const listAge = overdue(s, s.listed_at);
+    setText("updated", "Updated " + clock(s.at));
+    if (overdue(s, s.at)) drawHeader("stale", "not current: the query of the stores has not finished", [`this is the state at ${clock(s.at)}`]);
+    else drawHeader(state, s.answer, [s.spare, failing.length && "not voting: " + failing.join(", "),
+      listAge && `the list of locks is ${whole(listAge)} old`]);
   }
 
   function draw(s) {
     if (!s.stores) return;
-    document.body.className = !s.given ? "unavailable" : s.stores.some(store => store.state !== "votes") ? "degraded" : "available";
-    document.title = (s.given ? "" : "✕ ") + "quorum: " + s.answer;
-    const answer = capital(s.answer); // screen readers announce each change
-    if (byID("answer").textContent !== answer) byID("answer").textContent = answer;
-    byID("spare").textContent = capital(s.spare);
+    drawHealth(s);
+    setText("warning", s.warning && "Warning: " + s.warning);
     drawStores(s);
     drawLocks(s);
     drawRecent(s);
@@ -131,20 +174,18 @@
       const reply = await fetch("snapshot", { signal: AbortSignal.timeout(5000) });
       if (!reply.ok) throw new Error(reply.status);
       snapshot = await reply.json();
-      updatedAt = Date.now();
-      const copying = !getSelection().isCollapsed; // redrawing would clear the selection
-      byID("stale").textContent = "Updates are paused while text is selected.";
-      byID("stale").hidden = !copying;
-      if (snapshot.number !== drawn && !copying) {
-        draw(snapshot);
-        drawn = snapshot.number;
-      }
+      draw(snapshot);
     } catch {
-      byID("stale").textContent = `Cannot reach quorum ui. Check that it is still running. Last update: ${clock(updatedAt)}.`;
-      byID("stale").hidden = false;
+      drawHeader("stale", "not current: cannot reach quorum ui",
+        ["check that it is still running", snapshot?.stores && `this is the state at ${clock(snapshot.at)}`]);
     }
     setTimeout(poll, 1000);
   }
-  byID("find").addEventListener("input", () => snapshot && draw(snapshot));
+
+  byID("find").addEventListener("input", () => snapshot && drawLocks(snapshot));
+  byID("locks").addEventListener("toggle", ({ target }) => {
+    opened[target.open ? "add" : "delete"](target.parentElement.dataset.key);
+    drawLocks(snapshot);
+  }, { capture: true }); // the event does not bubble
   poll();
 })();
