@@ -22,7 +22,8 @@ import (
 
 //suite:unit skip (its dependencies take minutes to compile)
 
-// buildCommand builds the quorum executable and returns its path.
+// buildCommand builds the quorum executable and returns its path. Call it before t.Parallel, so that
+// only the first test links the executable.
 func buildCommand(t *testing.T) string {
 	t.Helper()
 	testserver.Integration(t)
@@ -95,6 +96,7 @@ func (p *problems) check(t *testing.T) {
 
 func TestEveryTimelineRenders(t *testing.T) {
 	binary := buildCommand(t)
+	t.Parallel()
 	root := browser(t)
 	list, err := exec.Command(binary, "sim", "explain").Output()
 	if err != nil {
@@ -117,6 +119,27 @@ func TestEveryTimelineRenders(t *testing.T) {
 	}
 }
 
+func TestBothTimelinesOfAComparisonCanBeSteppedThrough(t *testing.T) {
+	binary := buildCommand(t)
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "page.html")
+	if out, err := exec.Command(binary, "sim", "explain", "node-restarts-empty", "--against", "redlock", "-o", file).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	ctx, cancel := context.WithTimeout(browser(t), time.Minute)
+	defer cancel()
+	perform(t, ctx, chromedp.Navigate("file://"+file))
+	waitForText(t, ctx, "quorum: No guarantee was broken", "Redlock: A guarantee was broken: exclusion")
+	const second = "figure + figure "
+	before := read(t, ctx, "output")
+	perform(t, ctx, chromedp.Click(chromedp.CSS(second+"button + button")))
+	clicked := read(t, ctx, second+"output")
+	first := press(t, ctx, kb.End)
+	if last := read(t, ctx, second+"output"); first != before || !strings.Contains(clicked, " s: ") || last == clicked {
+		t.Errorf("the second timeline showed %q and then %q, and the first one %q", clicked, last, first)
+	}
+}
+
 // open loads a page in a tab, checks its rendering, and steps through it with the keyboard.
 func open(t *testing.T, root context.Context, file, title string) {
 	ctx, cancel := chromedp.NewContext(root)
@@ -127,14 +150,9 @@ func open(t *testing.T, root context.Context, file, title string) {
 	if err := chromedp.Listen(ctx, page.listen); err != nil {
 		t.Fatal(err)
 	}
-	if err := chromedp.Do(ctx, chromedp.Navigate("file://"+file)); err != nil {
-		t.Fatal(err)
-	}
-	heading := read(t, ctx, "h1")
-	drawn, err := chromedp.Run(ctx, chromedp.Evaluate[elementCounts](countElements))
-	if err != nil {
-		t.Fatal(err)
-	}
+	perform(t, ctx, chromedp.Navigate("file://"+file))
+	heading, outcome := read(t, ctx, "h1"), read(t, ctx, ".outcome strong")
+	drawn := evaluate[elementCounts](t, ctx, countElements)
 	before := read(t, ctx, "output")
 	first := press(t, ctx, kb.ArrowRight)
 	second := press(t, ctx, kb.ArrowRight)
@@ -143,6 +161,9 @@ func open(t *testing.T, root context.Context, file, title string) {
 	page.check(t)
 	if heading != title {
 		t.Errorf("the heading is %q, want %q", heading, title)
+	}
+	if safe := strings.HasPrefix(outcome, "No guarantee was broken"); safe != (drawn.Red == 0) {
+		t.Errorf("the outcome is %q, and %d elements are red", outcome, drawn.Red)
 	}
 	if drawn.Lanes < 6 || drawn.Bars < 2 || drawn.Arrows < 10 || drawn.Steps < 20 || drawn.Titles < drawn.Arrows {
 		t.Errorf("the page has too few elements: %+v", drawn)
@@ -158,6 +179,24 @@ func open(t *testing.T, root context.Context, file, title string) {
 	}
 }
 
+// perform performs an action in a tab.
+func perform(t *testing.T, ctx context.Context, action chromedp.Action[chromedp.Void]) {
+	t.Helper()
+	if err := chromedp.Do(ctx, action); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// evaluate returns the value of a JavaScript expression.
+func evaluate[T any](t *testing.T, ctx context.Context, expression string) T {
+	t.Helper()
+	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
 // read returns the text of an element.
 func read(t *testing.T, ctx context.Context, selector string) string {
 	t.Helper()
@@ -171,9 +210,7 @@ func read(t *testing.T, ctx context.Context, selector string) string {
 // press presses a key and returns the text that the page then shows.
 func press(t *testing.T, ctx context.Context, key string) string {
 	t.Helper()
-	if err := chromedp.Do(ctx, chromedp.KeyEvent(key)); err != nil {
-		t.Fatal(err)
-	}
+	perform(t, ctx, chromedp.KeyEvent(key))
 	return read(t, ctx, "output")
 }
 
@@ -186,6 +223,7 @@ type elementCounts struct {
 	Titles  int `json:"titles"`
 	Outside int `json:"outside"` // elements outside of the picture
 	Covered int `json:"covered"` // pairs of overlapping labels
+	Red     int `json:"red"`     // elements in the color of violations
 }
 
 // countElements is the JavaScript that counts the elements of a page.
@@ -198,7 +236,12 @@ const countElements = `(() => {
   });
   const texts = [...svg.querySelectorAll("text")].map(e => e.getBoundingClientRect());
   const covers = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 3;
+  const probe = document.head.appendChild(document.createElement("i"));
+  probe.style.color = "var(--bad)";
+  const red = getComputedStyle(probe).color;
+  const isRed = style => [style.color, style.fill, style.stroke].includes(red);
   return {
+    red: [...document.body.querySelectorAll("*")].map(e => getComputedStyle(e)).filter(isRed).length,
     covered: texts.filter((a, i) => texts.slice(0, i).some(b => covers(a, b))).length,
     lanes: document.querySelectorAll(".names div").length, bars: count(".belief, .vote"), arrows: count(".msg"),
     steps: document.querySelectorAll(".notes li").length, titles: count("title"), outside: out.length,

@@ -6,7 +6,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,84 +22,188 @@ import (
 
 var pictures = flag.String("pictures", "", "directory in which to save screenshots of quorum ui")
 
-// start runs quorum for the duration of the test and returns its first line of output.
-func start(t *testing.T, binary string, env []string, args ...string) string {
-	t.Helper()
-	cmd := testserver.Command(t, binary, args...)
-	cmd.Env = append(os.Environ(), env...)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the process is killed when the test's context is canceled
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		t.Fatalf("quorum %s: %v", strings.Join(args, " "), err)
-	}
-	return strings.TrimSpace(line)
+// deployment runs quorum commands with the same stores.
+type deployment struct {
+	t      *testing.T
+	binary string
+	env    []string
 }
 
-// This test watches quorum ui while a store fails and a lock is forced. The key and label contain
-// HTML.
-func TestUIShowsStoreAndLockState(t *testing.T) {
-	binary := buildCommand(t)
-	var nodes []*testserver.RedisNode
-	stores := "QUORUM_STORES="
-	for i := range 3 {
-		nodes = append(nodes, testserver.Redis(t))
-		stores += fmt.Sprintf("redis://%s/0?name=redis-%c ", nodes[i].Addr, 'a'+i)
-	}
-	env := []string{stores, "QUORUM_CALL_LIMIT=10s"} // a loaded machine may exceed the default
-	do := func(args ...string) {
-		t.Helper()
-		cmd := testserver.Command(t, binary, args...)
-		cmd.Env = append(os.Environ(), env...)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("quorum %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-	}
-	do("init", "--yes")
-	url := start(t, binary, env, "ui", "--listen", testserver.Host()+":0", "--interval", "200ms")
+// newDeployment initializes the stores.
+func newDeployment(t *testing.T, binary string, stores []string, env ...string) *deployment {
+	t.Helper()
+	// A loaded machine may exceed the default call limit.
+	d := &deployment{t, binary, append([]string{"QUORUM_STORES=" + strings.Join(stores, " "), "QUORUM_CALL_LIMIT=10s"}, env...)}
+	d.run("init", "--yes")
+	return d
+}
 
-	root := browser(t)
-	ctx, cancel := context.WithTimeout(root, 5*time.Minute)
-	defer cancel()
-	page := &problems{own: url}
+func (d *deployment) command(args ...string) *exec.Cmd {
+	cmd := testserver.Command(d.t, d.binary, args...)
+	cmd.Env = append(os.Environ(), d.env...)
+	return cmd
+}
+
+func (d *deployment) run(args ...string) {
+	d.t.Helper()
+	if out, err := d.command(args...).CombinedOutput(); err != nil {
+		d.t.Fatalf("quorum %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+// start runs a command for the duration of the test.
+func (d *deployment) start(cmd *exec.Cmd) {
+	d.t.Helper()
+	if err := cmd.Start(); err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() { _ = cmd.Wait() }) // the process is killed when the test's context is canceled
+}
+
+// hold starts a client that waits for a lock and then keeps it. The last argument is the key.
+func (d *deployment) hold(args ...string) {
+	d.t.Helper()
+	d.start(d.command(slices.Concat([]string{"run", "--order", "all-at-once"}, args, []string{"--", "sleep", "1000"})...))
+}
+
+// openUI starts quorum ui and opens its page.
+func (d *deployment) openUI(flags ...string) (ctx context.Context, ui *os.Process, page *problems) {
+	d.t.Helper()
+	cmd := d.command(append([]string{"ui", "--listen", testserver.Host() + ":0", "--interval", "200ms"}, flags...)...)
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.start(cmd)
+	url, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		d.t.Fatalf("quorum ui: %v", err)
+	}
+	ctx, cancel := context.WithTimeout(browser(d.t), 5*time.Minute)
+	d.t.Cleanup(cancel)
+	page = &problems{own: strings.TrimSpace(url)}
 	if err := chromedp.Listen(ctx, page.listen); err != nil {
-		t.Fatal(err)
+		d.t.Fatal(err)
 	}
-	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
-		t.Fatal(err)
+	perform(d.t, ctx, chromedp.Navigate(page.own))
+	return ctx, cmd.Process, page
+}
+
+// directories returns the DSNs of file stores.
+func directories(t *testing.T, names ...string) (dsns []string) {
+	for _, name := range names {
+		dsns = append(dsns, fmt.Sprintf("file:%s?name=%s", t.TempDir(), name))
 	}
+	return dsns
+}
+
+// This test watches three kinds of stores while a lock is forced, two servers fail and quorum ui
+// stops. The key and label contain HTML.
+func TestUIShowsAMixedQuorumAsItFails(t *testing.T) {
+	binary := buildCommand(t)
+	t.Parallel()
+	redis, postgres, etcd := testserver.Redis(t), testserver.Postgres(t), testserver.Etcd(t)
+	d := newDeployment(t, binary, []string{
+		"redis://" + redis.Addr + "/0?name=redis", postgres.URL() + "&name=postgres", "etcd://" + etcd.Addr + "?name=etcd",
+	})
+	ctx, ui, page := d.openUI()
 	waitForText(t, ctx, "Quorum available: 3 of 3 stores can vote", "No locks are held", "No store failures")
 	checkLayout(t, ctx, "nothing")
 
 	const name, label = `<img src=x onerror=alert(1)>`, `<b>bold</b>`
 	for _, key := range []string{name, "nightly-report", "orders/2026-12/" + strings.Repeat("a-long-name/", 12)} {
-		start(t, binary, env, "run", "--order", "all-at-once", "--label", label, key, "--", "sh", "-c", "echo started; exec sleep 1000")
+		d.hold("--label", label, key)
 	}
-	waitForText(t, ctx, "3 locks are held", name, label)
-	// A redraw replaces the element, so it must be found and focused in one step.
-	if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.querySelector("summary").focus(), true`)); err != nil {
-		t.Fatal(err)
+	for range 4 {
+		d.hold("--slots", "2", "gpu")
 	}
-	if err := chromedp.Do(ctx, chromedp.KeyEvent(kb.Enter)); err != nil {
-		t.Fatal(err)
-	}
+	waitForText(t, ctx, "4 locks are held", name, label, "no waiters", "2 of 2 slots in use", "2 waiting, longest for ")
+	evaluate[bool](t, ctx, `document.querySelector("li:nth-child(2) summary").focus(), true`)
+	perform(t, ctx, chromedp.KeyEvent(kb.Enter))
 	waitForText(t, ctx, "Quorum: 3 votes, 2 required", "✓ granted", "token ")
 
-	nodes[1].Stop()
-	do("force", "--yes", "--label", "the operator", "nightly-report")
-	waitForText(t, ctx, "Quorum available: 2 of 3 stores can vote", "No redundancy", "redis-b: unreachable",
+	evaluate[bool](t, ctx, `getSelection().selectAllChildren(document.querySelector("li:nth-child(2) summary bdi")), true`)
+	redis.Stop()
+	d.run("force", "--yes", "--label", "the operator", "nightly-report")
+	waitForText(t, ctx, "Quorum available: 2 of 3 stores can vote", "No redundancy", "redis: unreachable",
 		"Quorum: 2 votes, 2 required", "✕ unavailable", "nightly-report: forcibly acquired from "+label, "by the operator")
+	if selected := evaluate[string](t, ctx, `getSelection().toString()`); selected != name {
+		t.Errorf("after the updates, the selection is %q, want %q", selected, name)
+	}
 	checkLayout(t, ctx, "one-store-down")
-	nodes[2].Stop()
-	waitForText(t, ctx, "Quorum unavailable: 1 of 3 stores can vote", "A quorum requires 2 votes", "quorum lost")
+
+	postgres.Stop()
+	waitForText(t, ctx, "No lock can be granted", "A quorum requires 2 votes", "quorum lost")
 	checkLayout(t, ctx, "no-locks")
+	checkVisibleAtTheBottom(t, ctx, "No lock can be granted", "Not voting: redis, postgres")
 	page.check(t)
+
+	if err := ui.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	waitForText(t, ctx, "cannot reach quorum ui")
+	checkLayout(t, ctx, "stale")
+	checkVisibleAtTheBottom(t, ctx, "Not current")
+}
+
+func TestUIFollowsAMembershipChange(t *testing.T) {
+	binary := buildCommand(t)
+	t.Parallel()
+	all := directories(t, "a", "b", "c", "d", "e")
+	d := newDeployment(t, binary, all[:3], "QUORUM_MAX_TTL=5s", "QUORUM_CALL_LIMIT=5s")
+	d.env = append(d.env, "QUORUM_NEW_STORES="+strings.Join(all[1:], " "))
+	ctx, _, page := d.openUI()
+	d.hold("report")
+	waitForText(t, ctx, "3 of 3 stores can vote", "1 lock is held")
+	perform(t, ctx, chromedp.Click(chromedp.CSS("summary")))
+	d.start(d.command("change", "apply"))
+	waitForText(t, ctx, "5 of 5 stores can vote", "1 lock is held", "Quorum: 5 votes")
+	waitForText(t, ctx, "4 of 4 stores can vote", "1 lock is held", "Quorum: 4 votes, 3 required", "No store failures")
+	page.check(t)
+}
+
+func TestUIFilterFindsAKeyOrSaysWhyNot(t *testing.T) {
+	binary := buildCommand(t)
+	t.Parallel()
+	d := newDeployment(t, binary, directories(t, "a"))
+	ctx, _, page := d.openUI("--max", "2")
+	keys := []string{"a\u200cb", "c  d"}
+	for _, key := range keys {
+		d.hold(key)
+	}
+	waitForText(t, ctx, "2 locks are held", "c  d")
+	for _, key := range keys {
+		if rows := filter(t, ctx, key); rows != 1 {
+			t.Errorf("the filter %q shows %d locks, want 1", key, rows)
+		}
+	}
+	d.hold("e")
+	filter(t, ctx, "an unlisted key")
+	waitForText(t, ctx, "No listed lock matches", "--max", "quorum status KEY")
+	page.check(t)
+}
+
+// filter enters a text in the filter and returns the number of locks shown.
+func filter(t *testing.T, ctx context.Context, text string) int {
+	t.Helper()
+	return evaluate[int](t, ctx, fmt.Sprintf(`(() => {
+  const box = document.getElementById("find");
+  box.value = %q;
+  box.dispatchEvent(new Event("input"));
+  return document.querySelectorAll("#locks > li").length;
+})()`, text))
+}
+
+// checkVisibleAtTheBottom scrolls to the end of the page, and checks that the header shows all parts there.
+func checkVisibleAtTheBottom(t *testing.T, ctx context.Context, parts ...string) {
+	t.Helper()
+	perform(t, ctx, chromedp.EmulateViewport(1280, 300))
+	visible := evaluate[string](t, ctx, `scrollTo(0, 1e6), scrollY > 0 && document.elementFromPoint(640, 20).closest("header")?.innerText || ""`)
+	for _, part := range parts {
+		if !strings.Contains(visible, part) {
+			t.Errorf("at the end of the page, the header shows %q, want %q", visible, part)
+		}
+	}
 }
 
 // waitForText waits until the page contains all parts.
@@ -127,18 +233,12 @@ func checkLayout(t *testing.T, ctx context.Context, name string) {
 	t.Helper()
 	for _, width := range []int64{1280, 390} {
 		for _, scheme := range []string{"light", "dark"} {
-			if err := chromedp.Do(ctx, chromedp.EmulateViewport(width, 900)); err != nil {
-				t.Fatal(err)
-			}
+			perform(t, ctx, chromedp.EmulateViewport(width, 900))
 			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
 			if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, media); err != nil {
 				t.Fatal(err)
 			}
-			faults, err := chromedp.Run(ctx, chromedp.Evaluate[[]string](findLayoutProblems))
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, fault := range faults {
+			for _, fault := range evaluate[[]string](t, ctx, findLayoutProblems) {
 				t.Errorf("%s, %d pixels wide, %s: %s", name, width, scheme, fault)
 			}
 			if *pictures == "" {
