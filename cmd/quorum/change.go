@@ -91,7 +91,6 @@ func newChange() *cobra.Command {
 			return c.moveTo(ctx, stageNamed(args[0]))
 		},
 	}
-	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")

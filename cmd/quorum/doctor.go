@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
 )
@@ -49,7 +50,6 @@ Exit codes:
 			return diagnose(cmd.Context(), &stores, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -89,6 +89,7 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return err
 	}
 	defer s.close(ctx)
+	s.reporter.showsLoss.Store(true)
 	findings, last, err := s.examine(ctx, stderr)
 	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.measured && f.severity != healthy }) {
 		// One stall of this machine looks like a slow store. New connections repeat the cost of connecting.
@@ -325,7 +326,7 @@ func printDiagnosis(w io.Writer, findings []finding) error {
 		if f.store != "" {
 			where = "store " + f.store + ": "
 		}
-		if _, err := fmt.Fprintf(w, "%-7s  %s%s\n", f.severity, view.Printable(where), view.Printable(f.text)); err != nil {
+		if err := top.Paragraph(w, fmt.Sprintf("%-7s  ", f.severity), where+f.text); err != nil {
 			return err
 		}
 	}

@@ -112,8 +112,8 @@ func force(ctx context.Context, stores *storeFlags, key string, f forceFlags, st
 
 // slotAdvice explains how to free a slot of the semaphore name.
 func slotAdvice(key string) string {
-	return fmt.Sprintf("%s has slots, which must be released individually; run quorum list to see their holders, "+
-		"and then specify a slot, as in quorum force %s", view.Printable(key), quote(slotLockKey(key, 1)))
+	return fmt.Sprintf("%s has slots, which must be released individually; run quorum status %s to see their holders, "+
+		"and then specify a slot, as in quorum force %s", view.Printable(key), quote(key), quote(slotLockKey(key, 1)))
 }
 
 func wasAcquired(lock *quorum.Status) bool {

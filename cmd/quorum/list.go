@@ -1,18 +1,16 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -23,9 +21,12 @@ func newList() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "list [flags]",
-		Short: "List held locks and their holders",
-		Long: `List held locks with their key, holder, mode, fencing token, time until expiry and number
-of votes. A key with too few votes is not counted as held: either a failed attempt left
+		Short: "List held locks, their holders and their waiters",
+		Long: `List each held lock with its holder, its age, the number of waiters and the
+longest wait. A semaphore is one row, and so are the readers of a lock. To see
+every holder, its fencing token and its votes, run quorum status KEY.
+
+A key with too few votes is not counted as held: either a failed attempt left
 the votes, or the stores with the remaining votes did not respond.
 
 Scripts should use --json.
@@ -72,7 +73,6 @@ Exit codes:
 			return listResult(list.Listing, limit, cmd.ErrOrStderr())
 		},
 	}
-	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().IntVar(&limit, "max", 1000, "maximum number of locks to list; 0 lists all")
@@ -110,40 +110,31 @@ func listResult(list *quorum.Listing, limit int, stderr io.Writer) error {
 
 // printList prints the table of locks.
 func printList(w io.Writer, list *quorum.Listing) error {
-	locks := view.Locks(list)
-	if len(locks) == 0 {
-		return printLines(w, view.NoLocks(list))
+	if rows := view.Rows(list); len(rows) > 0 {
+		return top.Locks(w, rows)
 	}
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KEY\tHOLDER\tMODE\tTOKEN\tLEFT\tVOTES")
-	for _, status := range locks {
-		for _, h := range view.VotesByOwner(status) {
-			holder, votes := cmp.Or(view.Label(h.Label), "owner "+h.Owner), fmt.Sprintf("%d of %d", len(h.Stores), len(status.Stores))
-			if view.IsMarker(status) {
-				holder = "membership change marker: " + holder
-			}
-			if status.Verdict == quorum.VerdictUnknown {
-				votes += ", state unknown"
-			} else if !h.Held {
-				votes += ", not locked"
-			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%v\t%s\n", view.Printable(status.Key), view.Printable(holder),
-				h.Mode, h.Token, h.Left.Round(100*time.Millisecond), votes)
-		}
-	}
-	return table.Flush()
+	return printLines(w, view.NoLocks(list))
 }
 
 // listJSON is the --json output. Fields may be added but never removed or redefined.
 type listJSON struct {
-	Complete bool            `json:"complete"` // no lock is missing
-	Names    []nameJSON      `json:"names"`
-	Stores   []listStoreJSON `json:"stores"`
+	Complete   bool            `json:"complete"` // no lock is missing
+	Names      []nameJSON      `json:"names"`
+	Semaphores []semaphoreJSON `json:"semaphores"` // Names has their slots too
+	Stores     []listStoreJSON `json:"stores"`
+}
+
+type semaphoreJSON struct {
+	Key   string `json:"key"`
+	Count int    `json:"count"`
+	Held  int    `json:"held"`
+	usageJSON
 }
 
 type nameJSON struct {
-	Key     string           `json:"key"`
-	Verdict string           `json:"verdict"` // held, or free or unknown if too few stores report a holder
+	Key     string `json:"key"`
+	Verdict string `json:"verdict"` // held, or free or unknown if too few stores report a holder
+	usageJSON
 	Holders []ownerVotesJSON `json:"holders"`
 }
 
@@ -158,13 +149,18 @@ type listStoreJSON struct {
 }
 
 func printListJSON(w io.Writer, list *quorum.Listing) error {
-	out := listJSON{Complete: list.Complete, Names: []nameJSON{}, Stores: []listStoreJSON{}}
+	out := listJSON{Complete: list.Complete, Names: []nameJSON{}, Semaphores: []semaphoreJSON{}, Stores: []listStoreJSON{}}
 	for _, status := range list.Names {
-		name := nameJSON{Key: status.Key, Verdict: status.Verdict.String()}
+		name := nameJSON{Key: status.Key, Verdict: status.Verdict.String(), usageJSON: newUsageJSON(view.LockOf(status))}
 		for _, h := range view.VotesByOwner(status) {
 			name.Holders = append(name.Holders, ownerVotesJSON{newHolderJSON(h.Holder), h.Stores})
 		}
 		out.Names = append(out.Names, name)
+	}
+	for _, l := range view.Rows(list) {
+		if l.Slots > 0 {
+			out.Semaphores = append(out.Semaphores, semaphoreJSON{l.Key, l.Slots, l.InUse, newUsageJSON(l)})
+		}
 	}
 	for _, store := range list.Stores {
 		out.Stores = append(out.Stores, listStoreJSON{store.Name, newErrorJSON(store.Err)})

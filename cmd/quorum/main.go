@@ -16,9 +16,11 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +29,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/simulate"
 	_ "github.com/quorumlock/quorum/cmd/quorum/internal/startup"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 )
 
 func main() {
@@ -67,7 +70,7 @@ func newRoot() *cobra.Command {
 		Use:           "quorum",
 		Version:       version(),
 		Short:         "Distributed locks on a quorum of independent stores",
-		Long:          "quorum runs programs under distributed locks, kept in one store or a quorum of independent stores.\n\n" + exit.Help,
+		Long:          "quorum runs programs under distributed locks, kept in one store or a quorum of\nindependent stores.\n\n" + exit.Help,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -79,6 +82,7 @@ func newRoot() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetFlagErrorFunc(flagError)
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", fmt.Sprintf(".FlagUsagesWrapped %d ", top.DefaultWidth)))
 	addGroup(root, "Locking", newRun(), newAcquire(), newRelease(), newHeld(), newForce())
 	addGroup(root, "Monitoring", newStatus(), newList(), newTop(), newUI(), newDoctor(), newCheck())
 	addGroup(root, "Administration", newInit(), newChange(), newConfig())

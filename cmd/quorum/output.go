@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -49,13 +50,26 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// printLines prints the lines that are not empty.
+// printLines prints the lines that are not empty, without control characters.
 func printLines(w io.Writer, lines ...string) error {
 	for _, line := range lines {
 		if line == "" {
 			continue
 		}
-		if _, err := fmt.Fprintln(w, line); err != nil {
+		if _, err := fmt.Fprintln(w, view.Printable(line)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printText prints the paragraphs that are not empty, wrapped and without control characters.
+func printText(w io.Writer, paragraphs ...string) error {
+	for _, text := range paragraphs {
+		if text == "" {
+			continue
+		}
+		if err := top.Paragraph(w, "", text); err != nil {
 			return err
 		}
 	}

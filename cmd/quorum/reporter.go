@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/replica"
 	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
@@ -29,6 +30,8 @@ type reporter struct {
 	printed sync.Map          // messages already printed, to suppress duplicates
 	// interactive means that standard error is a terminal.
 	interactive bool
+	// showsLoss means that the output of the subcommand reports a loss of values.
+	showsLoss atomic.Bool
 	// renewalFailed is when a failed renewal was last reported, in Unix
 	// nanoseconds. It is 0 after a renewal that succeeded.
 	renewalFailed atomic.Int64
@@ -74,6 +77,9 @@ func (r *reporter) observe(e quorum.Event) {
 	case quorum.EventAdvice:
 		if errors.Is(e.Err, request.ErrNotNotified) && (r.silent || !r.interactive) {
 			return // cron would send mail for every job; doctor shows the same advice
+		}
+		if r.showsLoss.Load() && replica.IsLoss(e.Err) {
+			return
 		}
 		if e.Store == "" {
 			r.once("warning: %v", e.Err)
@@ -134,12 +140,13 @@ func (r *reporter) once(format string, args ...any) {
 // next step for the votes of an attempt, or "".
 func (r *reporter) reportWaiting(ctx context.Context, locker *quorum.Locker, advise func(context.Context, []quorum.Vote) string) {
 	go func() { // ends with ctx
+		var ages view.Ages
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case e := <-r.waiting:
-				message(r.stderr, "waiting for %q (%s elapsed): %s", e.Key, view.Time(e.Took.Round(time.Second)), r.waitReason(ctx, locker, e))
+				message(r.stderr, "waiting for %q (%s elapsed): %s", e.Key, view.Time(e.Took.Round(time.Second)), r.waitReason(ctx, locker, e, &ages))
 				if next := advise(ctx, e.Votes); next != "" && ctx.Err() == nil {
 					r.once("%s", next)
 				}
@@ -150,7 +157,7 @@ func (r *reporter) reportWaiting(ctx context.Context, locker *quorum.Locker, adv
 
 // waitReason describes the holder, the age and expiry of its lease, and the queue position, or else
 // why the stores are unavailable.
-func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quorum.Event) string {
+func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quorum.Event, ages *view.Ages) string {
 	if !errors.Is(e.Err, quorum.ErrHeld) {
 		return fmt.Sprintf("%s: %s", view.RootCause("", e.Err), r.causes(e.Votes))
 	}
@@ -164,8 +171,12 @@ func (r *reporter) waitReason(ctx context.Context, locker *quorum.Locker, e quor
 		if found && vote.Label != e.Label {
 			e.Label, e.Left = vote.Label, vote.Left
 		}
-		if !vote.Since.IsZero() {
-			age = " for " + view.Time(time.Since(vote.Since).Round(time.Second))
+		locks := []view.Lock{view.LockOf(status)}
+		ages.Keep(locks, time.Now(), locks[0].Held)
+		for _, h := range locks[0].Holders {
+			if h.Owner == vote.Owner {
+				age = " for " + view.Age(h.Age)
+			}
 		}
 	}
 	return "held by " + cmp.Or(view.Label(e.Label), "another client") + age + waitDetails(e)

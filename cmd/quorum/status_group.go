@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -25,7 +25,7 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 	case len(group) == 0:
 		return nil
 	case !isMembersKey:
-		return printLines(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
+		return printText(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
 	}
 	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
 	list, err := s.listQuickly(ctx)
@@ -37,13 +37,10 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 
 // printGroup prints the table of members. labels has their own labels by process.
 func printGroup(w io.Writer, group view.Group, labels map[string]string) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nMEMBER\tPARTITIONS\tSTATE")
+	var rows [][]string
 	for _, m := range group {
-		fmt.Fprintf(table, "%s\t%d\t%s\n", view.Printable(cmp.Or(labels[m.Process], m.Process)), m.Count(), m.State())
+		rows = append(rows, []string{view.ShortLabel(cmp.Or(labels[m.Process], m.Process)), fmt.Sprint(m.Count()), m.State()})
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	return printLines(w, group.Summary())
+	fmt.Fprintln(w)
+	return cmp.Or(top.Table(w, []string{"MEMBER", "PARTITIONS", "STATE"}, rows), printText(w, group.Summary()))
 }

@@ -11,12 +11,28 @@ import (
 
 // statusJSON is the --json output. Fields may be added but never removed or redefined.
 type statusJSON struct {
-	Key     string      `json:"key"`
-	Verdict string      `json:"verdict"` // free, held, unknown
-	Spare   int         `json:"spare"`   // how many more stores may fail; -1: locks or values are unavailable
-	Slots   *slots      `json:"slots,omitempty"`
-	Done    []string    `json:"done,omitempty"` // completed ticks of quorum run --once, most recent first
-	Stores  []storeJSON `json:"stores"`
+	Key     string `json:"key"`
+	Verdict string `json:"verdict"` // free, held, unknown
+	Spare   int    `json:"spare"`   // how many more stores may fail; -1: locks or values are unavailable
+	usageJSON
+	Slots  *slots      `json:"slots,omitempty"`
+	Done   []string    `json:"done,omitempty"` // completed ticks of quorum run --once, most recent first
+	Stores []storeJSON `json:"stores"`
+}
+
+// usageJSON is how long a lock or semaphore has been held, and who waits for it.
+type usageJSON struct {
+	AgeMS    int64 `json:"age_ms"` // of the oldest holder; 0 unless one is known
+	Waiting  int   `json:"waiting"`
+	WaitedMS int64 `json:"waited_ms"` // the longest wait
+}
+
+func newUsageJSON(l view.Lock) usageJSON {
+	usage := usageJSON{Waiting: l.Waiting, WaitedMS: l.Waited.Milliseconds()}
+	if l.Held {
+		usage.AgeMS = l.Age.Milliseconds()
+	}
+	return usage
 }
 
 type storeJSON struct {
@@ -46,8 +62,9 @@ func newHolderJSON(h quorum.Holder) holderJSON {
 
 func printJSON(w io.Writer, status *quorum.Status, used slots, done []string) error {
 	out := statusJSON{Key: status.Key, Verdict: status.Verdict.String(), Spare: status.Spare, Done: done, Stores: []storeJSON{}}
+	out.usageJSON = newUsageJSON(view.LockOf(status))
 	if used.Count > 0 {
-		out.Slots = &used
+		out.Slots, out.usageJSON = &used, newUsageJSON(used.summary())
 	}
 	for _, s := range status.Stores {
 		store := storeJSON{

@@ -38,6 +38,7 @@ per second, so large numbers of locks are refreshed less often.`,
 				stop() // keeps a poll of a hung store from delaying the exit
 				w.close(ctx)
 			}()
+			w.session.Load().reporter.showsLoss.Store(true)
 			if out, ok := cmd.OutOrStdout().(*os.File); ok && top.IsScreen(out) {
 				w.session.Load().reporter.stderr = io.Discard // messages would corrupt the display, which shows the same information
 				go w.Run(ctx)                                 // ends with the command

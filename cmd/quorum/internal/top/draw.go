@@ -1,4 +1,5 @@
-// Package top shows the state of stores and locks in a terminal, for quorum top.
+// Package top lays out the state of stores and locks for a terminal: the screen of quorum top, and the
+// tables and paragraphs of the other commands.
 package top
 
 import (
@@ -51,6 +52,9 @@ func draw(s *view.Snapshot, dim size, skip int) []line {
 			style = yellow
 		}
 		screen = append(screen, wrap(s.Spare, style, dim.width)...)
+	}
+	if s.Warning != "" {
+		screen = append(screen, wrap("warning: "+s.Warning, yellow, dim.width)...)
 	}
 	screen = append(append(append(screen, line{}), storeLines(s, dim.width)...), line{})
 	screen = append(screen, wrap(cmp.Or(s.Held, "listing locks…"), bold, dim.width)...)
@@ -147,34 +151,23 @@ func lockLines(s *view.Snapshot, width int) []line {
 		return nil
 	}
 	columns := []column{
-		{title: "KEY", minWidth: 20}, {title: "HOLDER", minWidth: 12, head: true}, {title: "AGE", right: true, dropOrder: 2}, {title: "LEFT", right: true},
-		{title: "TOKEN", right: true, dropOrder: 4}, {title: "WAITERS", right: true, dropOrder: 1}, {title: "WAITED", right: true, dropOrder: 3}, {title: "VOTES", dropOrder: 5},
+		{title: "KEY", minWidth: 20}, {title: "HOLDER", minWidth: 18, head: true}, {title: "AGE", right: true, dropOrder: 2},
+		{title: "WAITERS", right: true, dropOrder: 1}, {title: "WAITED", right: true, dropOrder: 3}, {title: "LEFT", right: true, dropOrder: 4},
+		{title: "TOKEN", right: true, dropOrder: 6}, {title: "VOTES", dropOrder: 5},
 	}
+	seconds := func(d time.Duration) string { return formatDuration(d.Round(time.Second)) }
 	var rows [][]string
 	var notes, styles []string
 	for _, l := range s.Locks {
-		for i, h := range l.Holders {
-			name, note := l.Name, l.Why
-			var waiters, waited, style string
-			if l.Waiting > 0 {
-				waiters, waited = fmt.Sprint(l.Waiting), formatDuration(l.Waited)
-			}
-			if i > 0 {
-				name, waiters, waited, note = "", "", "", ""
-			}
-			if note != "" {
-				style = yellow
-			}
-			holder := cmp.Or(h.Label, "owner "+h.Owner)
-			if h.Shared {
-				holder += " (shared)"
-			}
-			rows = append(rows, []string{
-				name, holder, formatDuration(h.Age.Round(time.Second)), formatDuration(h.Left.Round(time.Second)), fmt.Sprint(h.Token),
-				waiters, waited, fmt.Sprintf("%d/%d", h.Votes, len(s.Stores)),
-			})
-			notes, styles = append(notes, note), append(styles, style)
+		var left, token, votes, style string
+		if h := l.Holders[0]; l.Slots == 0 { // each slot has its own
+			left, token, votes = seconds(h.Left), fmt.Sprint(h.Token), fmt.Sprintf("%d/%d", h.Votes, len(s.Stores))
 		}
+		if l.Why != "" {
+			style = yellow
+		}
+		rows = append(rows, []string{l.Name, l.Who, seconds(l.Age), fmt.Sprint(l.Waiting), waited(l, seconds), left, token, votes})
+		notes, styles = append(notes, l.Why), append(styles, style)
 	}
 	return tableLines(columns, rows, notes, styles, width)
 }

@@ -23,7 +23,8 @@ func degradedSnapshot(locks int) *view.Snapshot {
 		Recent: []view.Change{{At: at, Bad: true, Text: "invoices: forcibly acquired from host-3 pid 7 by the operator; now held by host-4 pid 8"}},
 	}
 	for i := range locks {
-		l := view.Lock{Name: fmt.Sprintf("orders/customer-%04d/日本語の輸出", i), Held: true, Votes: []string{view.Granted, view.Silent, view.Granted},
+		l := view.Lock{Name: fmt.Sprintf("orders/customer-%04d/日本語の輸出", i), Held: true, Who: "export worker (host-17 pid 4711)", Age: 3 * time.Hour,
+			Votes:   []string{view.Granted, view.Silent, view.Granted},
 			Holders: []view.Holder{{Label: "export worker (host-17 pid 4711)", Token: 402231874551809, Age: 3 * time.Hour, Left: 12 * time.Second, Votes: 2}}}
 		switch i {
 		case 0:
@@ -75,7 +76,7 @@ redis-c.eu-central.example.internal     12ms  available
 	if !strings.HasPrefix(got.String(), want) {
 		t.Errorf("got:\n%s\nwant:\n%s", got.String(), want)
 	}
-	for _, part := range []string{"\n  not renewed for 9s\n", "402231874551809", "WAITERS  WAITED", "      3     40s", "03:30:00 invoices: forcibly acquired"} {
+	for _, part := range []string{"\n  not renewed for 9s\n", "AGE  WAITERS  WAITED  LEFT", "      3     40s", "03:30:00 invoices: forcibly acquired"} {
 		if !strings.Contains(got.String(), part) {
 			t.Errorf("%q is missing:\n%s", part, got.String())
 		}

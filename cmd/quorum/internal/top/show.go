@@ -17,12 +17,7 @@ func IsScreen(f *os.File) bool { return term.IsTerminal(int(f.Fd())) && os.Geten
 
 // Plain writes a snapshot as text.
 func Plain(w io.Writer, s *view.Snapshot) error {
-	text := s.At.Format(plainTimestamp) + "\n"
-	for _, l := range draw(s, size{}, 0) {
-		text += l.text + "\n"
-	}
-	_, err := io.WriteString(w, text)
-	return err
+	return writeLines(w, append([]line{{text: s.At.Format(plainTimestamp)}}, draw(s, size{}, 0)...))
 }
 
 const (

@@ -144,10 +144,11 @@ func (a *Ages) Keep(locks []Lock, now time.Time, complete bool) {
 		for j := range l.Holders {
 			h := &l.Holders[j]
 			id := [2]string{l.Key, h.Owner}
-			if since, ok := before[id]; ok && now.Sub(since) > h.Age+ageTolerance {
+			since, known := before[id]
+			if known && now.Sub(since) > h.Age+ageTolerance {
 				h.Age = now.Sub(since)
 			}
-			if l.Held { // a waiter may have had a minority of the votes long before it acquires the lock
+			if known || l.Held { // a waiter may have had a minority of the votes long before it acquires the lock
 				a.since[id] = now.Add(-h.Age)
 			}
 		}

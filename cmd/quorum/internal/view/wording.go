@@ -117,6 +117,17 @@ func heldCount(list *quorum.Listing) string {
 // SlotsInUse states how much of a semaphore is held.
 func SlotsInUse(held, size int) string { return fmt.Sprintf("%d of %d slots in use", held, size) }
 
+// Waiters states how many clients wait for a lock, and the longest wait.
+func Waiters(l Lock) string {
+	switch l.Waiting {
+	case 0:
+		return "no clients are waiting"
+	case 1:
+		return "1 client has been waiting for " + Age(l.Waited)
+	}
+	return fmt.Sprintf("%d clients are waiting, the longest for %s", l.Waiting, Age(l.Waited))
+}
+
 // NoLocks replaces an empty table of locks.
 func NoLocks(list *quorum.Listing) string {
 	if list.Complete {

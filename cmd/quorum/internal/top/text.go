@@ -1,0 +1,91 @@
+package top
+
+import (
+	"cmp"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+)
+
+// This file lays out the text of list, status and doctor, which print once instead of redrawing a screen.
+
+// DefaultWidth is the width of output that does not go to a terminal.
+const DefaultWidth = 80
+
+func widthOf(w io.Writer) int {
+	if file, ok := w.(interface{ Fd() uintptr }); ok {
+		if width, _, err := term.GetSize(int(file.Fd())); err == nil && width > 0 {
+			return width
+		}
+	}
+	return DefaultWidth
+}
+
+// Paragraph writes text in lines that fit, without control characters. The first line begins with
+// prefix, and the others are indented as far, or by two spaces if prefix is empty.
+func Paragraph(w io.Writer, prefix, text string) error {
+	prefix, text = view.Printable(prefix), view.Printable(text)
+	width := widthOf(w)
+	if cells(prefix+text) <= width {
+		return writeLines(w, []line{{text: prefix + text}})
+	}
+	indent := strings.Repeat(" ", cmp.Or(cells(prefix), 2))
+	lines := wrap(text, "", max(width-len(indent), width/2))
+	for i := range lines {
+		lines[i].text, prefix = prefix+lines[i].text, indent
+	}
+	return writeLines(w, lines)
+}
+
+// Table writes rows without control characters. To make them fit, it shortens only a column with the title
+// HOLDER, because keys and store names must stay usable as arguments.
+func Table(w io.Writer, titles []string, rows [][]string) error {
+	return writeTable(w, titles, rows, make([]string, len(rows)))
+}
+
+// Locks writes a table with one row for each lock.
+func Locks(w io.Writer, locks []view.Lock) error {
+	var rows [][]string
+	var notes []string
+	for _, l := range locks {
+		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), strconv.Itoa(l.Waiting), waited(l, view.Age)})
+		notes = append(notes, l.Why)
+	}
+	return writeTable(w, []string{"KEY", "HOLDER", "AGE", "WAITERS", "WAITED"}, rows, notes)
+}
+
+// waited formats the longest wait, or a dash if nobody waits.
+func waited(l view.Lock, format func(time.Duration) string) string {
+	if l.Waiting == 0 {
+		return "-"
+	}
+	return format(l.Waited)
+}
+
+func writeTable(w io.Writer, titles []string, rows [][]string, notes []string) error {
+	columns := make([]column, len(titles))
+	for i, title := range titles {
+		columns[i] = column{title: title, right: title == "AGE" || title == "WAITERS" || title == "WAITED"}
+		if title == "HOLDER" {
+			columns[i].minWidth = 24
+		}
+		for _, row := range rows {
+			row[i] = view.Printable(row[i])
+		}
+	}
+	return writeLines(w, tableLines(columns, rows, notes, make([]string, len(rows)), widthOf(w)))
+}
+
+func writeLines(w io.Writer, lines []line) error {
+	var text strings.Builder
+	for _, l := range lines {
+		text.WriteString(l.text + "\n")
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}
