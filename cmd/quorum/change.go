@@ -21,26 +21,29 @@ import (
 const changeHelp = `Change the stores, --max-ttl or the strategy while locks are held.
 
   1. Configure the new set on every client in addition to the old one: in
-     /etc/quorum/new-stores, or as new_stores, new_max_ttl or new_strategy in the
-     configuration file. quorum run notices the edit; services reload their configuration.
+     /etc/quorum/new-stores, or as new_stores, new_max_ttl or new_strategy in
+     the configuration file. quorum run notices the edit; services reload their
+     configuration.
   2. Run quorum change apply on one machine.
   3. Replace the old configuration with the new one on every client.
 
-Clients that know both sets follow the change and keep their locks. Before a stage would
-end the lock of a client that has not followed, apply stops and names the holder. apply
-takes slightly longer than the longer --max-ttl. If it is interrupted, run it again.
+Clients that know both sets follow the change and keep their locks. Before a
+stage would end the lock of a client that has not followed, apply stops and
+names the holder. apply takes slightly longer than the longer --max-ttl. If it
+is interrupted, run it again.
 
   quorum change           show the current stage and the holders that have not followed
   quorum change abandon   return to the old set; possible until the stage is opened
 
-The stages can also be entered one at a time. These steps warn about holders that have
-not followed, but do not stop for them:
+The stages can also be entered one at a time. These steps warn about holders
+that have not followed, but do not stop for them:
 
   quorum change joining   let clients use both sets together
   quorum change opened    stop serving the old set, copy the values, and open the new set
   quorum change done      serve only the new set
 
-Scripts should use --json, which prints the resulting stage, also if a step fails.
+Scripts should use --json, which prints the resulting stage, also if a step
+fails.
 
 Exit codes:
   0      success; unresponsive stores are listed and catch up when they return

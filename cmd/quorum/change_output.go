@@ -79,12 +79,13 @@ func (c *setChange) print(ctx context.Context, report *quorum.ChangeReport) erro
 		return err
 	}
 	if len(holders) > 0 {
-		fmt.Fprintf(c.stdout, "\nholders that have not followed the change yet: %s\n", describeHolders(holders))
+		fmt.Fprintf(c.stdout, "\nholders that have not followed the change yet: %s\n", view.Printable(describeHolders(holders)))
 	}
 	if incomplete != nil {
-		fmt.Fprintf(c.stdout, "\ncannot check whether all holders have followed the change: %v; quorum change apply waits for a complete list\n", incomplete)
+		fmt.Fprintf(c.stdout, "\ncannot check whether all holders have followed the change: %s; quorum change apply waits for a complete list\n",
+			view.Printable(incomplete.Error()))
 	}
-	_, err := fmt.Fprintln(c.stdout, "\nnext: "+nextStep(report))
+	_, err := fmt.Fprintln(c.stdout, "\nnext: "+view.Printable(nextStep(report)))
 	return err
 }
 
@@ -110,7 +111,7 @@ func (c *setChange) printStages(report *quorum.ChangeReport, holders []lockHolde
 		} else if s.Err != nil {
 			stage = strings.Join(strings.Fields(view.RootCause(s.Name, s.Err)), " ")
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\n", view.Printable(s.Name), setText(s), stage)
+		fmt.Fprintf(table, "%s\t%s\t%s\n", view.Printable(s.Name), setText(s), view.Printable(stage))
 	}
 	return table.Flush()
 }

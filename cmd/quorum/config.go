@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/config"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
@@ -23,10 +24,12 @@ func newConfig() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config [flags]",
 		Short: "Show the effective settings and their sources",
-		Long: `Show the effective settings and their sources without contacting any store. Passwords are masked.
+		Long: `Show the effective settings and their sources without contacting any store.
+Passwords are masked.
 
-Flags override environment variables, which override the configuration file. During a
-membership change, new_stores shows the new set; see quorum change --help.`,
+Flags override environment variables, which override the configuration file.
+During a membership change, new_stores shows the new set; see
+quorum change --help.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return exit.Usagef("quorum config takes no arguments; to change a setting, edit the configuration file")
@@ -83,7 +86,7 @@ func (r *settingsReport) print(asJSON bool, stdout, stderr io.Writer) error {
 	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "SETTING\tVALUE\tFROM")
 	for _, s := range r.Settings {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, s.Value, s.From)
+		fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, view.Printable(s.Value), view.Printable(s.From))
 	}
 	return table.Flush()
 }

@@ -26,13 +26,15 @@ func newDoctor() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor [flags]",
 		Short: "Diagnose server settings, latency and clock drift",
-		Long: `Examine the stores for two seconds and report problems, most severe first: stores that
-cannot vote or reject writes, unsafe server settings, high latency, clock drift relative to
-this machine, and missing permissions to read, write or list locks. It also says whether
---once jobs can be recorded, which does not affect the exit code if the stores only lack persistence.
+		Long: `Examine the stores for two seconds and report problems, most severe first:
+stores that cannot vote or reject writes, unsafe server settings, high latency,
+clock drift relative to this machine, and missing permissions to read, write or
+list locks. It also says whether --once jobs can be recorded, which does not
+affect the exit code if the stores only lack persistence.
 
-A finding about latency or clocks is reported only if a second examination has one too.
-Writes are tested with a reserved key, and only in stores that are already in use.
+A finding about latency or clocks is reported only if a second examination has
+one too. Writes are tested with a reserved key, and only in stores that are
+already in use.
 
 Exit codes:
   0    no problems

@@ -18,15 +18,13 @@ func TestDoctorReportsAListingThatDidNotFinish(t *testing.T) {
 		held  []string
 		want  []string
 	}{
-		"one lock":      {crowded, []string{"job"}, []string{`"job" has been held`, "!timed out", "!warning"}},
-		"several locks": {crowded, []string{"job", "other"}, []string{"stuck holders", "timed out after 3s", "!warning"}},
-		"endless":       {endless, nil, []string{"warning  store a: cannot list keys", "timed out after 5m; keep the locks apart", "!no response"}},
+		"crowded": {crowded, []string{"job", "other"}, []string{"!timed out", "!warning"}},
+		"endless": {endless, nil, []string{"warning  store a: cannot list keys", "timed out after 5m; keep the locks apart", "!no response"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				set := newSharedSet(t, 3)
 				set.hold(tc.held...)
-				set.set.maxTTL = time.Second // the age from which a hold is reported
 				set.inject(thrice(faults{emptyPages: tc.pages})...)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()

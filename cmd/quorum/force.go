@@ -27,17 +27,17 @@ func newForce() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "force [flags] KEY",
 		Short: "Forcibly release a lock",
-		Long: `Release the lock KEY regardless of its holder, by acquiring it with a higher fencing
-token and releasing it immediately.
+		Long: `Release the lock KEY regardless of its holder, by acquiring it with a higher
+fencing token and releasing it immediately.
 
-The holder notices only at its next renewal and may keep working until then, so use this
-only if it is dead or stuck. A resource that checks fencing tokens rejects the old holder
-after the next holder's first write.
+The holder notices only at its next renewal and may keep working until then, so
+use this only if it is dead or stuck. A resource that checks fencing tokens
+rejects the old holder after the next holder's first write.
 
-With --token, force exits 75 if the lock has a holder that you did not name. Without --yes,
-it shows the holders and their tokens. The check and the eviction are separate requests, so
-a client that acquires the lock between them is still evicted. Readers can have the same
-token, which then names all of them.
+With --token, force exits 75 if the lock has a holder that you did not name.
+Without --yes, it shows the holders and their tokens. The check and the eviction
+are separate requests, so a client that acquires the lock between them is still
+evicted. Readers can have the same token, which then names all of them.
 
 The slots of a semaphore are separate locks. To free one, name it, as in KEY#1.`,
 		Args: func(_ *cobra.Command, args []string) error {

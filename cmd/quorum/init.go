@@ -40,24 +40,27 @@ func newInit() *cobra.Command {
 		Short: "Initialize new stores",
 		Long: `Initialize new stores so that they can grant locks immediately.
 
-A new store is indistinguishable from one that has lost its data, so it is quarantined
-for --max-ttl in case a lock that it granted is still held. init ends that wait.
+A new store is indistinguishable from one that has lost its data, so it is
+quarantined for --max-ttl in case a lock that it granted is still held. init
+ends that wait.
 
-Run init once, when you provision the servers. Do not put it in a startup script: after all
-servers have lost their data, it would let a second client acquire a lock that is still held.
+Run init once, when you provision the servers. Do not put it in a startup
+script: after all servers have lost their data, it would let a second client
+acquire a lock that is still held.
 
-init waits for all stores to respond, so it can run before the servers are up. If any has
-been used before, it changes nothing and waits until a quorum can vote. It does not wait for
-a store that rejects the credentials or is otherwise unusable as configured.
+init waits for all stores to respond, so it can run before the servers are up.
+If any has been used before, it changes nothing and waits until a quorum can
+vote. It does not wait for a store that rejects the credentials or is otherwise
+unusable as configured.
 
-Do not run init on servers that are to replace or join existing stores; quorum change apply
-initializes them.
+Do not run init on servers that are to replace or join existing stores; quorum
+change apply initializes them.
 
---again initializes the stores even if they have been used. Use it only if no locks are
-held; otherwise two clients could hold the same lock.
+--again initializes the stores even if they have been used. Use it only if no
+locks are held; otherwise two clients could hold the same lock.
 
---forgotten quarantines a store for --max-ttl. Use it after data loss that quorum cannot
-detect, such as restoring a backup.`,
+--forgotten quarantines a store for --max-ttl. Use it after data loss that
+quorum cannot detect, such as restoring a backup.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return exit.Usagef("quorum init takes no arguments; specify the stores with --store")
@@ -101,8 +104,7 @@ func (f *initFlags) run(ctx context.Context, stdin io.Reader, stdout, stderr io.
 			message(stderr, "warning: too few other stores are available to restore lock values: "+
 				"some may be missing or stale, and --once jobs whose completion was lost may run again")
 		}
-		_, err := fmt.Fprintf(stdout, "quarantined for %v: %s\n", f.stores.MaxTTL, strings.Join(f.forgotten, ", "))
-		return err
+		return printLines(stdout, fmt.Sprintf("quarantined for %v: %s", f.stores.MaxTTL, strings.Join(f.forgotten, ", ")))
 	}
 	if err := f.rejectMismatchedStores(ctx, s); err != nil {
 		return err
@@ -151,8 +153,8 @@ func (f *initFlags) rejectMismatchedStores(ctx context.Context, s *session) erro
 // used lists the previously used stores; the others may have lost a lock that is still held.
 func (f *initFlags) await(ctx context.Context, s *session, used []string, stdout, stderr io.Writer) error {
 	if len(used) > 0 {
-		fmt.Fprintf(stderr, "quorum: skipping initialization because these stores have already been used: %s; "+
-			"restarted stores rejoin automatically; waiting up to %v for a quorum\n", strings.Join(used, ", "), f.wait)
+		message(stderr, "skipping initialization because these stores have already been used: %s; "+
+			"restarted stores rejoin automatically; waiting up to %v for a quorum", strings.Join(used, ", "), f.wait)
 	}
 	waiting, stop := context.WithCancel(ctx)
 	notice := time.AfterFunc(scaled(waitNoticeDelay, s.callLimit), func() { // ends when the store calls time out or the wait is over

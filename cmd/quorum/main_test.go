@@ -332,11 +332,14 @@ func alive(pid int) bool {
 func (r *running) output(parts ...string) {
 	r.t.Helper()
 	for _, part := range parts {
-		if text := r.stdout.String() + r.stderr.String(); !strings.Contains(text, part) {
+		if text := r.stdout.String() + r.stderr.String(); !strings.Contains(text+unwrapped(text), part) {
 			r.t.Errorf("quorum %s did not print %q:\n%s", r.arguments(), part, text)
 		}
 	}
 }
+
+// unwrapped joins the lines of each wrapped paragraph, which are indented after the first.
+func unwrapped(text string) string { return regexp.MustCompile(`\n +`).ReplaceAllString(text, " ") }
 
 // mentions checks that standard error contains all parts.
 func (r *running) mentions(parts ...string) {

@@ -50,21 +50,8 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// printLines prints the lines that are not empty, without control characters.
-func printLines(w io.Writer, lines ...string) error {
-	for _, line := range lines {
-		if line == "" {
-			continue
-		}
-		if _, err := fmt.Fprintln(w, view.Printable(line)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// printText prints the paragraphs that are not empty, wrapped and without control characters.
-func printText(w io.Writer, paragraphs ...string) error {
+// printLines prints the paragraphs that are not empty, wrapped and without control characters.
+func printLines(w io.Writer, paragraphs ...string) error {
 	for _, text := range paragraphs {
 		if text == "" {
 			continue

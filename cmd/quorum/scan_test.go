@@ -128,7 +128,7 @@ func newSharedSet(t *testing.T, size int) *sharedSet {
 func (s *sharedSet) open(stores []*sharedStore) *storeSet {
 	var members []quorum.Store
 	for _, store := range stores {
-		members = append(members, countPages(store))
+		members = append(members, store)
 	}
 	combined, err := quorum.Combine(quorum.Consensus(), members...)
 	if err != nil {
@@ -173,7 +173,7 @@ func (s *sharedSet) inject(all ...faults) {
 func expectText(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
-		if plain, absent := strings.CutPrefix(part, "!"); strings.Contains(text, plain) == absent {
+		if plain, absent := strings.CutPrefix(part, "!"); strings.Contains(text+unwrapped(text), plain) == absent {
 			t.Errorf("want %q in:\n%s", part, text)
 		}
 	}
@@ -193,7 +193,7 @@ func TestALongListingShowsItsProgressOnlyOnATerminal(t *testing.T) {
 		pages int
 		want  string
 	}{
-		"long":  {terminal, crowded, `^(quorum: still listing the locks; pages of keys read: \d+ from a, \d+ from b, \d+ from c\n)+$`},
+		"long":  {terminal, crowded, `^(quorum: still listing the locks \(\d+s elapsed\)\n)+$`},
 		"short": {terminal, 5, "^$"},
 		"piped": {nil, crowded, "^$"},
 	} {

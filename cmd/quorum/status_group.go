@@ -25,7 +25,7 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 	case len(group) == 0:
 		return nil
 	case !isMembersKey:
-		return printText(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
+		return printLines(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
 	}
 	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
 	list, err := s.listQuickly(ctx)
@@ -42,5 +42,5 @@ func printGroup(w io.Writer, group view.Group, labels map[string]string) error {
 		rows = append(rows, []string{view.ShortLabel(cmp.Or(labels[m.Process], m.Process)), fmt.Sprint(m.Count()), m.State()})
 	}
 	fmt.Fprintln(w)
-	return cmp.Or(top.Table(w, []string{"MEMBER", "PARTITIONS", "STATE"}, rows), printText(w, group.Summary()))
+	return cmp.Or(top.Table(w, []string{"MEMBER", "PARTITIONS", "STATE"}, rows), printLines(w, group.Summary()))
 }

@@ -22,7 +22,7 @@ func expectOutput(t *testing.T, set string, args []string, patterns ...string) {
 	output := r.stdout.String() + r.stderr.String()
 	t.Logf("quorum %s:\n%s", strings.Join(args, " "), output)
 	for _, pattern := range patterns {
-		if !regexp.MustCompile("(?m)" + pattern).MatchString(output) {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(unwrapped(output)) {
 			t.Errorf("the output of quorum %s does not match %s", strings.Join(args, " "), pattern)
 		}
 	}
@@ -110,7 +110,7 @@ func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
 				set = dsn
 			}
 			limit := "--call-limit=" + tc.callLimit
-			expectOutput(t, set, []string{"status", limit}, "^quorum unavailable: 0 of", "^a  "+tc.row)
+			expectOutput(t, set, []string{"status", limit}, "quorum unavailable: 0 of", "^a  "+tc.row)
 			expectTop := regexp.MustCompile(strings.SplitN(tc.row, "(?s:", 2)[0]) // without the advice on standard error
 			if top := run(t, set, "top", limit).stdout.String(); !expectTop.MatchString(strings.Join(strings.Fields(top), " ")) {
 				t.Errorf("the output of quorum top does not match %s:\n%s", expectTop, top)
@@ -161,17 +161,29 @@ func TestInitIsSuggestedOnlyIfAllStoresAreQuarantined(t *testing.T) {
 	run(t, set, "run", "--try", "key", "--", "true").expect(exit.Outage).mentions("run quorum init")
 }
 
-func TestStatusAndDoctorNameAHolderThatOthersWaitFor(t *testing.T) {
+func TestWaitersAreReportedWithoutAGuessAboutTheHolder(t *testing.T) {
 	useLongTTL(t)
 	_, set := newRedisSet(t, 1)
 	hold(t, set, "job", "--label", "nightly")
-	const note = `"job" has been held by nightly .*quorum force job$`
-	expectOutput(t, set, []string{"status", "job"}, note)
-	expectOutput(t, set, []string{"list"}, "^KEY +HOLDER")
+	expectOutput(t, set, []string{"status", "job"}, `^job: held by nightly \(.*\) for \w+$`, "^no clients are waiting$")
+	expectOutput(t, set, []string{"list"}, "^KEY +HOLDER +AGE +WAITERS +WAITED$", `^job +nightly .* 0 +-$`)
 	waiter := begin(t, set, "run", "job", "--", "true")
 	eventually(t, time.Minute, "the waiter to block", func() bool { return strings.Contains(waiter.stderr.String(), "queue position") })
-	expectOutput(t, set, []string{"status"}, note, "1 client is waiting")
-	expectOutput(t, set, []string{"doctor"}, note)
+	const row = `^job +nightly .* \w+ +1 +\w+$`
+	expectOutput(t, set, []string{"list"}, row)
+	expectOutput(t, set, []string{"status"}, "^1 lock is held, 1 with waiters", row)
+	expectOutput(t, set, []string{"status", "job"}, `^1 client has been waiting for \w+$`)
+	for command, usage := range map[string]usageJSON{
+		"status": decodeStatus(t, run(t, set, "status", "--json", "job").stdout.String()).usageJSON,
+		"list":   decodeOutput[listJSON](t, run(t, set, "list", "--json")).Names[0].usageJSON,
+	} {
+		if usage.Waiting != 1 || usage.WaitedMS <= 0 || usage.AgeMS <= 0 {
+			t.Errorf("quorum %s --json has %+v", command, usage)
+		}
+	}
+	for _, command := range []string{"status", "doctor"} {
+		expectText(t, run(t, set, command).stdout.String(), "!quorum force")
+	}
 	run(t, set, "force", "--yes", "job").expect(0)
 	waiter.expect(0)
 }

@@ -16,17 +16,18 @@ func newTop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top [flags]",
 		Short: "Monitor stores and locks in the terminal",
-		Long: `Show a live view of quorum health, failing stores, holders, waiters, and locks that were lost
-or forced while top was running. Press space and b to page, and q to quit.
+		Long: `Show a live view of quorum health, failing stores, holders, waiters, and locks
+that were lost or forced while top was running. Press space and b to page, and q
+to quit.
 
-LEFT is the time until a lock expires unless it is renewed. Locks that need attention are
-listed first.
+LEFT is the time until a lock expires unless it is renewed. Locks that need
+attention are listed first.
 
-If the output is not a terminal, top prints one snapshot, or repeats it with --interval.
-Scripts should use quorum status --json and quorum list --json.
+If the output is not a terminal, top prints one snapshot, or repeats it with
+--interval. Scripts should use quorum status --json and quorum list --json.
 
-top locks only a reserved key, to test writes. It sends each store at most about 200 requests
-per second, so large numbers of locks are refreshed less often.`,
+top locks only a reserved key, to test writes. It sends each store at most about
+200 requests per second, so large numbers of locks are refreshed less often.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()

@@ -24,15 +24,15 @@ func newUI() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ui [flags]",
 		Short: "Monitor stores and locks in a browser",
-		Long: `Serve a web page with the information of quorum top and each lock's votes. The address is
-printed at startup. Press Ctrl-C to stop.
+		Long: `Serve a web page with the information of quorum top and each lock's votes. The
+address is printed at startup. Press Ctrl-C to stop.
 
-To view the page remotely, run quorum ui --listen 127.0.0.1:8080 on the server and
-ssh -L 8080:127.0.0.1:8080 SERVER on your machine.
+To view the page remotely, run quorum ui --listen 127.0.0.1:8080 on the server
+and ssh -L 8080:127.0.0.1:8080 SERVER on your machine.
 
-The page is read-only and shows no passwords or owner IDs. It has no authentication, so all
-users of the machine can read keys and holder labels. With a non-loopback --listen address,
-so can anyone who can reach that address.`,
+The page is read-only and shows no passwords or owner IDs. It has no
+authentication, so all users of the machine can read keys and holder labels.
+With a non-loopback --listen address, so can anyone who can reach that address.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return serveUI(cmd.Context(), &flags, listen, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},

@@ -31,8 +31,8 @@ five in-memory stores, which are killed and restarted at random. The demo checks
 that no two workers held the lock at the same time and that the fencing tokens
 always increased.
 
-With --store or --stores-file, the demo uses your servers and does not kill them.
-It ignores QUORUM_STORES.
+With --store or --stores-file, the demo uses your servers and does not kill
+them. It ignores QUORUM_STORES.
 
 Exit codes:
   0    the demo passed

@@ -41,17 +41,18 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sim [flags]",
 		Short: "Test the protocol under simulated faults",
-		Long: `Run one deterministic simulation of the lock protocol per seed. The seed determines the
-stores, workload and faults: partitions, lost and delayed messages, store crashes, data
-loss, hangs and rejections, clock jumps, and client pauses and crashes. Flags fix
-individual parameters for all seeds.
+		Long: `Run one deterministic simulation of the lock protocol per seed. The seed
+determines the stores, workload and faults: partitions, lost and delayed
+messages, store crashes, data loss, hangs and rejections, clock jumps, and
+client pauses and crashes. Flags fix individual parameters for all seeds.
 
-Each run is checked for overlapping holders, non-increasing fencing tokens, stale writes
-that pass a fence, and leaked votes. After the faults stop, every waiting client must
-acquire its lock. Every 20th seed runs twice to verify determinism.
+Each run is checked for overlapping holders, non-increasing fencing tokens,
+stale writes that pass a fence, and leaked votes. After the faults stop, every
+waiting client must acquire its lock. Every 20th seed runs twice to verify
+determinism.
 
-Violations are printed with commands to reproduce them, and the first with a minimal
-list of faults.
+Violations are printed with commands to reproduce them, and the first with a
+minimal list of faults.
 
 Exit codes:
   0        no violation

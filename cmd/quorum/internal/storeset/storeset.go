@@ -101,11 +101,11 @@ func (f *Flags) Rereadable() bool {
 // RegisterStores adds the flags that select stores, for a subcommand that reads no settings.
 func (f *Flags) RegisterStores(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.Stores, "store", nil,
-		"DSN of a store; repeat for a quorum. Examples: redis://host:port/db, rediss://host,\n"+
-			"valkey://host, redis+sentinel://host:port/master, postgres://user@host/db,\n"+
-			"mysql://user@host/db, mongodb://host,host/db, dynamodb://table?region=name,\n"+
-			"etcd://host:port, consul://host:port, file:/directory, sqlite:/file,\n"+
-			"or local for a per-user directory on this machine\n"+
+		"DSN of a store; repeat for a quorum. Examples: redis://host:port/db, rediss://host, "+
+			"valkey://host, redis+sentinel://host:port/master, postgres://user@host/db, "+
+			"mysql://user@host/db, mongodb://host,host/db, dynamodb://table?region=name, "+
+			"etcd://host:port, consul://host:port, file:/directory, sqlite:/file, "+
+			"or local for a per-user directory on this machine "+
 			"(default: "+Variable+", else --config, else "+machinestores.File+")")
 	flags.StringVar(&f.File, "stores-file", "", "file with one DSN per line; # begins a comment")
 	flags.DurationVar(&f.MaxTTL, "max-ttl", core.DefaultMaxTTL, "maximum --ttl of any client; must be the same on all clients")

@@ -36,6 +36,10 @@ func TestSemaphoreIsOneRowWhoseWaitGrowsAcrossHandovers(t *testing.T) {
 			}()
 			f.after(time.Second)
 		}
+		observed, err := f.locks.Slots("gpu", 3)
+		if err != nil {
+			t.Fatal(err)
+		}
 		f.after(time.Minute)
 		for waiting := 4; waiting >= 0; waiting-- {
 			s := f.after(5 * time.Second)
@@ -45,6 +49,9 @@ func TestSemaphoreIsOneRowWhoseWaitGrowsAcrossHandovers(t *testing.T) {
 			l := s.Locks[0]
 			if l.Name != "gpu" || l.Who != "3 of 3 slots in use" || l.Waiting != waiting || (l.Waited > time.Minute) != (waiting > 0) {
 				t.Errorf("with %d waiters: %+v", waiting, l)
+			}
+			if usage, err := observed.Lookup(t.Context()); err != nil || (usage.Waited > time.Minute) != (waiting > 0) {
+				t.Errorf("with %d waiters, Lookup = %+v, %v", waiting, usage, err)
 			}
 			if h := l.Holders[2]; h.Slot != 3 || strings.Contains(h.Label, "slots=") {
 				t.Errorf("the last holder is %+v", h)
