@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
 )
@@ -25,13 +26,15 @@ func newDoctor() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor [flags]",
 		Short: "Diagnose server settings, latency and clock drift",
-		Long: `Examine the stores for two seconds and report problems, most severe first: stores that
-cannot vote or reject writes, unsafe server settings, high latency, clock drift relative to
-this machine, and missing permissions to read, write or list locks. It also says whether
---once jobs can be recorded, which does not affect the exit code if the stores only lack persistence.
+		Long: `Examine the stores for two seconds and report problems, most severe first:
+stores that cannot vote or reject writes, unsafe server settings, high latency,
+clock drift relative to this machine, and missing permissions to read, write or
+list locks. It also says whether --once jobs can be recorded, which does not
+affect the exit code if the stores only lack persistence.
 
-A finding about latency or clocks is reported only if a second examination has one too.
-Writes are tested with a reserved key, and only in stores that are already in use.
+A finding about latency or clocks is reported only if a second examination has
+one too. Writes are tested with a reserved key, and only in stores that are
+already in use.
 
 Exit codes:
   0    no problems
@@ -49,7 +52,6 @@ Exit codes:
 			return diagnose(cmd.Context(), &stores, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	stores.Wrap = countPages
 	stores.Register(cmd)
 	stores.registerNext(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -89,6 +91,7 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return err
 	}
 	defer s.close(ctx)
+	s.reporter.showsLoss.Store(true)
 	findings, last, err := s.examine(ctx, stderr)
 	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.measured && f.severity != healthy }) {
 		// One stall of this machine looks like a slow store. New connections repeat the cost of connecting.
@@ -325,7 +328,7 @@ func printDiagnosis(w io.Writer, findings []finding) error {
 		if f.store != "" {
 			where = "store " + f.store + ": "
 		}
-		if _, err := fmt.Fprintf(w, "%-7s  %s%s\n", f.severity, view.Printable(where), view.Printable(f.text)); err != nil {
+		if err := top.Paragraph(w, fmt.Sprintf("%-7s  ", f.severity), where+f.text); err != nil {
 			return err
 		}
 	}
