@@ -1,4 +1,4 @@
-# store-dies.png is the page that `quorum sim explain --file docs/store-dies.yaml` writes, 1,280 by 484 pixels at a scale of
+# store-dies.png is the page that `quorum sim explain --file docs/store-dies.yaml` writes, 1,280 by 537 pixels at a scale of
 # 1.5, with this style added: header p, .bar, .notes { display: none }
 title: The lock stays available when one of three stores fails
 text: |

@@ -65,7 +65,7 @@ func (p *diagram) outcome(s *Show) outcome {
 		names = append(names, v.Check)
 		o.Details = append(o.Details, fmt.Sprintf("“%s” means that %s. It was broken %s: %s.", v.Check, guarantees[v.Check], p.when(v.At), v.Text))
 	}
-	stale := p.staleWrites()
+	stale, resource := p.staleWrite()
 	if stale != "" {
 		o.Details = append(o.Details, stale)
 	}
@@ -80,7 +80,7 @@ func (p *diagram) outcome(s *Show) outcome {
 	case len(broken) > 1:
 		o.Severity, o.Headline = bad, "Guarantees were broken: "+strings.Join(names, ", ")
 	case stale != "":
-		o.Severity, o.Headline = bad, "A stale write was accepted, although the lock broke no guarantee"
+		o.Severity, o.Headline = bad, "The lock kept its guarantees, but "+resource+" accepted a stale write"
 	case s.Inconclusive != "":
 		o.Severity, o.Headline = warn, "Inconclusive: "+s.Inconclusive
 	case overlap >= 0:
@@ -108,21 +108,24 @@ func (p *diagram) when(at time.Duration) string {
 	return "at " + seconds(at)
 }
 
-// staleWrites describes the first stale write that a resource accepted. It is empty if there is none.
-func (p *diagram) staleWrites() string {
-	first := slices.IndexFunc(p.t.Events, func(e sim.Event) bool { return isStaleWrite(&e) })
+// staleWrite describes the first stale write that was accepted, and names the resource. It prefers the
+// resource with fencing, where such a write matters more. Both results are empty if there is none.
+func (p *diagram) staleWrite() (text, resource string) {
+	resource = "the resource with fencing"
+	first := slices.IndexFunc(p.t.Events, func(e sim.Event) bool { return isStaleWrite(&e) && e.Fenced })
 	if first < 0 {
-		return ""
+		resource = "the resource without fencing"
+		first = slices.IndexFunc(p.t.Events, func(e sim.Event) bool { return isStaleWrite(&e) })
+	}
+	if first < 0 {
+		return "", ""
 	}
 	e := &p.t.Events[first]
-	text := fmt.Sprintf("A write of %s was accepted %s, after a later holder had written.", p.t.ClientName(e.Client), p.when(e.At))
-	switch {
-	case p.t.Config.IsRedlock():
-		return text
-	case slices.ContainsFunc(p.t.Events, func(e sim.Event) bool { return isStaleWrite(&e) && e.Fenced }):
-		return text + " Even the resource with fencing accepted a stale write."
+	text = fmt.Sprintf("A write of %s was accepted by %s %s, after a later holder had written.", p.t.ClientName(e.Client), resource, p.when(e.At))
+	if !e.Fenced && !p.t.Config.IsRedlock() {
+		text += " The resource with fencing accepted no stale write."
 	}
-	return text + " The resource with fencing accepted no stale write."
+	return text, resource
 }
 
 // violatedAt reports whether a guarantee was broken at the given time.

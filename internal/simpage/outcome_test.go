@@ -57,7 +57,7 @@ func TestOnlyViolationsAreRed(t *testing.T) {
 		"allowed overlap": {Show{Trace: minute(event(sim.Acquires))}, "No guarantee was broken, but leases overlap", false},
 		"inconclusive":    {Show{Trace: minute(event(sim.Acquires)), Inconclusive: "a reason"}, "Inconclusive: a reason", false},
 		"partial run":     {Show{Trace: minute(), To: 10 * time.Second}, "No guarantee was broken in the first 10 s", false},
-		"stale write":     {Show{Trace: minute(stale)}, "A stale write was accepted", true},
+		"stale write":     {Show{Trace: minute(stale)}, "but the resource without fencing accepted a stale write", true},
 		"several":         {Show{Trace: minute(), External: late}, "Guarantees were broken: unique, order<", true},
 		"not drawn":       {Show{Trace: minute(), External: late, To: 10 * time.Second}, "broken at 50 s, outside the part shown", true},
 	} {

@@ -33,7 +33,7 @@ type deployment struct {
 func newDeployment(t *testing.T, binary string, stores []string, env ...string) *deployment {
 	t.Helper()
 	// A loaded machine may exceed the default call limit.
-	d := &deployment{t, binary, append([]string{"QUORUM_STORES=" + strings.Join(stores, " "), "QUORUM_CALL_LIMIT=10s"}, env...)}
+	d := &deployment{t, binary, append(env, "QUORUM_STORES="+strings.Join(stores, " "), "QUORUM_CALL_LIMIT=10s")}
 	d.run("init", "--yes")
 	return d
 }
@@ -150,10 +150,10 @@ func TestUIFollowsAMembershipChange(t *testing.T) {
 	binary := buildCommand(t)
 	t.Parallel()
 	all := directories(t, "a", "b", "c", "d", "e")
-	d := newDeployment(t, binary, all[:3], "QUORUM_MAX_TTL=5s", "QUORUM_CALL_LIMIT=5s")
+	d := newDeployment(t, binary, all[:3], "QUORUM_MAX_TTL=10s")
 	d.env = append(d.env, "QUORUM_NEW_STORES="+strings.Join(all[1:], " "))
 	ctx, _, page := d.openUI()
-	d.hold("report")
+	d.hold("--ttl", "10s", "report")
 	waitForText(t, ctx, "3 of 3 stores can vote", "1 lock is held")
 	perform(t, ctx, chromedp.Click(chromedp.CSS("summary")))
 	d.start(d.command("change", "apply"))
@@ -180,6 +180,27 @@ func TestUIFilterFindsAKeyOrSaysWhyNot(t *testing.T) {
 	d.hold("e")
 	filter(t, ctx, "an unlisted key")
 	waitForText(t, ctx, "No listed lock matches", "--max", "quorum status KEY")
+	page.check(t)
+}
+
+// This test edits the snapshots on their way to the page, because the real causes take minutes.
+func TestUIHeaderShowsOldDataAndLostValues(t *testing.T) {
+	binary := buildCommand(t)
+	t.Parallel()
+	ctx, _, page := newDeployment(t, binary, directories(t, "a")).openUI()
+	waitForText(t, ctx, "No locks are held")
+	evaluate[bool](t, ctx, `const fetchReal = fetch;
+fetch = async (...args) => Response.json({ ...await (await fetchReal(...args)).json(), ...window.edit });
+true`)
+	for edit, want := range map[string]string{
+		`{ at: "2020-01-01T00:00:00Z" }`:        "Not current: the query of the stores has not finished",
+		`{ listed_at: "2020-01-01T00:00:00Z" }`: "The list of locks is ",
+		`{ warning: "the details" }`:            "Lock values may have been lost",
+	} {
+		evaluate[bool](t, ctx, "window.edit = "+edit+", true")
+		waitForText(t, ctx, want)
+		checkVisibleAtTheBottom(t, ctx, want)
+	}
 	page.check(t)
 }
 

@@ -162,8 +162,7 @@ func (h *history) recordEnd(at time.Time, status *quorum.Status, l *Lock, old *h
 	case old.missedRenewal() && old.outlivedFirstLease():
 		h.record(at, true, "%s: expired because %s did not renew it%s", l.Name, old.displayName(), next)
 	case old.missedRenewal():
-		h.record(at, false, "%s: the lease of %s ran out, as intended with --min-hold or NoRenew; otherwise its holder has stopped%s",
-			l.Name, old.displayName(), next)
+		h.record(at, false, "%s: the lease of %s expired (normal with --min-hold or NoRenew)%s", l.Name, old.displayName(), next)
 	}
 }
 

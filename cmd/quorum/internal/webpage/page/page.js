@@ -102,7 +102,7 @@
     dots.title = `${lock.votes.filter(v => v === "granted").length} of ${lock.votes.length} votes`;
     const left = lock.holders.length === 1 && !lock.slots ? ` · ${whole(lock.holders[0].left)} left` : "";
     const waiters = lock.waiting ? make("span", "waiting", `${lock.waiting} waiting, longest for ${whole(lock.waited)}`) : "no waiters";
-    const facts = make("span", "facts", name(lock.who), ` · held for ${whole(lock.age)}${left} · `, waiters);
+    const facts = make("span", "facts", name(lock.who), ` · ${lock.held ? "held for" : "age"} ${whole(lock.age)}${left} · `, waiters);
     const summary = make("summary", "", make("span", "name", name(lock.name)), dots, facts);
     if (lock.why) summary.append(make("span", "why", lock.why));
     const details = make("details", "", summary);
@@ -157,7 +157,7 @@
     setText("updated", "Updated " + clock(s.at));
     if (overdue(s, s.at)) drawHeader("stale", "not current: the query of the stores has not finished", [`this is the state at ${clock(s.at)}`]);
     else drawHeader(state, s.answer, [s.spare, failing.length && "not voting: " + failing.join(", "),
-      listAge && `the list of locks is ${whole(listAge)} old`]);
+      s.warning && "lock values may have been lost", listAge && `the list of locks is ${whole(listAge)} old`]);
   }
 
   function draw(s) {
