@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 )
 
@@ -39,6 +40,7 @@ type Watcher struct {
 	mu       sync.Mutex // also guards Locker and Readers once Run or Poll is called
 	now      Snapshot
 	history  history
+	ages     Ages
 	scan     *Scan     // the latest listing, or nil
 	reopened time.Time // when Reopen was last called
 }
@@ -76,12 +78,12 @@ func (w *Watcher) Run(ctx context.Context) {
 		for ctx.Err() == nil {
 			before := w.calls()
 			w.pollLocks(ctx)
-			wait(ctx, max(w.Interval, time.Duration(w.calls()-before)*time.Second/requestRate))
+			delay.Sleep(ctx, max(w.Interval, time.Duration(w.calls()-before)*time.Second/requestRate))
 		}
 	})
 	for ctx.Err() == nil {
 		w.pollStores(ctx)
-		wait(ctx, w.Interval)
+		delay.Sleep(ctx, w.Interval)
 	}
 	locks.Wait()
 }
@@ -92,14 +94,6 @@ func (w *Watcher) Poll(ctx context.Context) *Snapshot {
 	w.pollLocks(ctx)
 	w.pollStores(ctx)
 	return w.Snapshot()
-}
-
-// wait sleeps for d or until ctx is canceled.
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // calls returns the highest request count of any store.
@@ -150,7 +144,7 @@ func (w *Watcher) pollStores(ctx context.Context) {
 		s.At = now
 		s.Given = CanLock(status)
 		s.Answer = Availability(status)
-		s.Spare = spare
+		s.Spare, s.Warning = spare, LossText(status)
 		s.Need, s.Stores = need.Need, stores
 		if w.scan != nil {
 			s.Held = heldText(w.scan, s.Given)
@@ -167,34 +161,44 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 		return
 	}
 	list := scan.Listing
-	list.Names = slices.DeleteFunc(Locks(list), IsMarker)
+	list.Names = slices.DeleteFunc(list.Names, IsMarker)
 	w.mu.Lock()
 	vanished := w.history.vanished(list)
 	w.mu.Unlock()
-	ended := make([]*quorum.Status, min(len(vanished), maxInspectVanished))
+	ended := make([]*quorum.Status, len(vanished))
 	var wg sync.WaitGroup
-	for i := range ended {
-		wg.Go(func() { ended[i], _ = locker.Inspect(writeprobe.Skip(limited), vanished[i]) }) // cannot fail: the keys came from a listing
+	for i, key := range vanished {
+		ended[i] = &quorum.Status{Key: key, Verdict: quorum.VerdictUnknown}
+		if i < maxInspectVanished {
+			wg.Go(func() { ended[i], _ = locker.Inspect(writeprobe.Skip(limited), key) }) // cannot fail: the keys came from a listing
+		}
 	}
 	wg.Wait()
 	w.update(func(now time.Time, s *Snapshot) {
 		for _, status := range ended {
 			l := newLock(status, now)
 			w.history.recordLock(now, status, &l, s.Need)
-		}
-		for _, name := range vanished {
-			delete(w.history.held, name)
-		}
-		w.scan = scan
-		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), nil
-		for _, status := range list.Names {
-			l := newLock(status, now)
-			w.history.recordLock(now, status, &l, s.Need)
-			if len(l.Holders) > 0 {
-				s.Locks = append(s.Locks, l)
+			if l.Held { // it is beyond MaxLocks, and no longer watched
+				delete(w.history.held, status.Key)
 			}
 		}
-		sortLocks(s.Locks)
+		w.scan = scan
+		locks := make([]Lock, len(list.Names))
+		for i, status := range list.Names {
+			locks[i] = newLock(status, now)
+			if !isInternal(status.Key) {
+				w.history.recordLock(now, status, &locks[i], s.Need)
+			}
+		}
+		w.ages.Keep(locks, now, list.Complete)
+		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), rowsOf(locks)
+		s.ListedAt, s.Gap, s.Voters = now, Printable(scan.Gap()), nil
+		if scan.Truncated {
+			s.Gap += " (--max)"
+		}
+		for _, store := range list.Stores {
+			s.Voters = append(s.Voters, Printable(store.Name))
+		}
 	})
 }
 
