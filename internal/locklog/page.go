@@ -69,7 +69,7 @@ func (l *Logs) Page(out io.Writer, v *Verdict) error {
 	switch {
 	case len(v.Unclear) > 0:
 		show.Inconclusive = "the logs do not show whether two clients held a lock at the same time"
-	case len(v.Blind) > 0:
+	case len(v.Gaps) > 0:
 		show.Inconclusive = "the logs are incomplete"
 	}
 	show.Text += fmt.Sprintf("\n\nTimes are relative to %s UTC.", time.Unix(0, d.start).UTC().Format("2006-01-02 15:04:05.000"))
