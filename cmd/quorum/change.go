@@ -32,14 +32,17 @@ stage would end the lock of a client that has not followed, apply stops and
 names the holder. apply takes slightly longer than the longer --max-ttl. If it
 is interrupted, run it again.
 
-  quorum change           show the current stage and the holders that have not followed
-  quorum change abandon   return to the old set; possible until the stage is opened
+  quorum change           show the current stage and the holders that have not
+                          followed
+  quorum change abandon   return to the old set; possible until the stage is
+                          opened
 
 The stages can also be entered one at a time. These steps warn about holders
 that have not followed, but do not stop for them:
 
   quorum change joining   let clients use both sets together
-  quorum change opened    stop serving the old set, copy the values, and open the new set
+  quorum change opened    stop serving the old set, copy the values, and open
+                          the new set
   quorum change done      serve only the new set
 
 Scripts should use --json, which prints the resulting stage, also if a step

@@ -150,7 +150,7 @@ func (s *youngVotes) Inspect(ctx context.Context, r quorum.Request) (quorum.Stat
 	state, err := s.Store.Inspect(ctx, r)
 	for i := range state.Holders {
 		if s.restarted.Load() {
-			state.Holders[i].Since = state.Time
+			state.Holders[i].Since = time.Now()
 		}
 	}
 	return state, err

@@ -68,7 +68,9 @@ func newLock(status *quorum.Status, now time.Time) Lock {
 		}
 		for _, h := range s.State.Holders {
 			of := slices.IndexFunc(l.Holders, func(o Holder) bool { return o.Owner == h.Owner })
-			l.Holders[of].Age = max(l.Holders[of].Age, clock.Sub(h.Since))
+			if !h.Since.IsZero() {
+				l.Holders[of].Age = max(l.Holders[of].Age, clock.Sub(h.Since))
+			}
 			if of == 0 || h.Mode == quorum.ModeShared {
 				l.Votes[i] = Granted
 			} else if l.Votes[i] != Granted {
