@@ -120,7 +120,6 @@ func TestInspectQueriesReadersConcurrently(t *testing.T) {
 	}
 }
 
-// With a password, creating the client already contacts the server.
 func TestCloseDoesNotWaitForFrozenServer(t *testing.T) {
 	t.Parallel()
 	node := testserver.Etcd(t)

@@ -20,8 +20,8 @@ var knownErrors = []struct {
 	{rpctypes.ErrNoSpace, "the database has reached its quota and rejects writes; compact it, defragment it and " +
 		"disarm the alarm (etcdctl compaction, defrag, alarm disarm), and set --auto-compaction-retention"},
 	{rpctypes.ErrPermissionDenied, "the user lacks a required permission; grant its role readwrite on the keys that begin with the prefix and a slash"},
-	{rpctypes.ErrUserEmpty, "the server requires authentication, but no user was given"},
-	{rpctypes.ErrAuthFailed, "the server rejected the user or the password"},
+	{rpctypes.ErrUserEmpty, "the server requires authentication, but no user and password were given"},
+	{rpctypes.ErrAuthFailed, "the server rejected the user or the password; correct them in the DSN or the client's configuration"},
 	{rpctypes.ErrInvalidAuthToken, "the server rejected the auth token; the next request renews it"},
 	{rpctypes.ErrAuthOldRevision, "users or roles have just changed; retry the request"},
 	{rpctypes.ErrTooManyRequests, "the server is overloaded with pending requests"},

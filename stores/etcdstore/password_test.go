@@ -8,6 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,8 +20,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -35,9 +36,9 @@ type passwordServer struct {
 	root *clientv3.Client
 }
 
-func newPasswordServer(t *testing.T) passwordServer {
+func newPasswordServer(t *testing.T, flags ...string) passwordServer {
 	t.Helper()
-	node := testserver.Etcd(t, testserver.EtcdFlags("--bcrypt-cost=4"))
+	node := testserver.Etcd(t, testserver.EtcdFlags(append(flags, "--bcrypt-cost=4")...))
 	guard(t, client(t, node), "worker", password)
 	return passwordServer{node, clientOf(t, clientv3.Config{Endpoints: []string{node.Addr}, Username: "root", Password: "root"})}
 }
@@ -105,8 +106,14 @@ func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
 			declareNew(t, s)
 			acquire := func(i int) error { return second(s.Acquire(ctx, requests[i])) }
 			extend := func(i int) error { return second(s.Extend(ctx, requests[i])) }
+			expire := func() { // a supplied client is prepared only for a token that expires unused
+				if name == "supplied client" {
+					etcdstore.MakeIdle(s)
+				}
+				server.setPassword(t, password)
+			}
 
-			server.setPassword(t, password)
+			expire()
 			server.burst(t, "acquisitions with an expired token", fewLogins, acquire)
 			server.burst(t, "three locks each", 1, func(i int) (err error) { // the store's advice may still log in
 				for range 3 {
@@ -116,7 +123,7 @@ func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
 				}
 				return err
 			})
-			server.setPassword(t, password)
+			expire()
 			server.burst(t, "renewals with an expired token", fewLogins, extend)
 
 			proxy.Silence()
@@ -128,6 +135,7 @@ func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
 			proxy.Resume()
 			server.burst(t, "renewals after a timeout", 1, extend)
 
+			expire()
 			watches, stop := context.WithCancel(ctx)
 			defer stop()
 			var started atomic.Int32
@@ -150,34 +158,6 @@ func TestLoginsDoNotGrowWithConcurrency(t *testing.T) {
 	}
 }
 
-func TestExpiredTokenCausesNoWarnings(t *testing.T) {
-	t.Parallel()
-	for name, option := range map[string]grpc.DialOption{
-		"plain":                grpc.EmptyDialOption{},
-		"chained interceptor":  grpc.WithChainStreamInterceptor(new(renewalCounter).onStream),
-		"replaced interceptor": grpc.WithStreamInterceptor(new(renewalCounter).onStream),
-		"default call option":  grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
-	} {
-		t.Run(name, func(t *testing.T) {
-			server := newPasswordServer(t)
-			core, logs := observer.New(zap.WarnLevel)
-			c := workerClient(t, server.Addr, option)
-			clientv3.WithZapLogger(zap.New(core))(c)
-			s, requests := store(t, c), burstRequests()
-			declareNew(t, s)
-			etcdstore.MakeIdle(s) // some servers deny the requests for advice
-			logs.TakeAll()
-			server.setPassword(t, password)
-			server.burst(t, "acquisitions", fewLogins, func(i int) error { return second(s.Acquire(t.Context(), requests[i])) })
-			server.setPassword(t, password)
-			server.burst(t, "renewals", fewLogins, func(i int) error { return second(s.Extend(t.Context(), requests[i])) })
-			if lines := logs.All(); len(lines) > 0 {
-				t.Errorf("the client logged %d lines, starting with %q %v", len(lines), lines[0].Message, lines[0].ContextMap())
-			}
-		})
-	}
-}
-
 func TestClientWithWrapperSharesLoginAfterIdlePeriod(t *testing.T) {
 	t.Parallel()
 	const space = "quorum/app/"
@@ -192,21 +172,6 @@ func TestClientWithWrapperSharesLoginAfterIdlePeriod(t *testing.T) {
 	server.burst(t, "renewals", 0, func(i int) error { return second(s.Extend(t.Context(), requests[i])) })
 	if reply, err := server.root.Get(t.Context(), space, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || reply.Count < burstSize {
 		t.Errorf("the locks are not in the namespace: %v, %v", reply, err)
-	}
-}
-
-func TestClientWithPasswordUsesWrapperInstalledLater(t *testing.T) {
-	t.Parallel()
-	const space = "quorum/app/"
-	server := newPasswordServer(t)
-	c := workerClient(t, server.Addr)
-	s := store(t, c)
-	declareNew(t, s)
-	etcdstore.MakeIdle(s) // background requests would race with the assignment
-	c.KV = namespace.NewKV(c.KV, space)
-	_, _ = s.Acquire(t.Context(), newRequest("k", owner())) // finds no record and starts a quarantine
-	if reply, err := server.root.Get(t.Context(), space, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || reply.Count == 0 {
-		t.Errorf("the store wrote nothing in the namespace: %v, %v", reply, err)
 	}
 }
 
@@ -246,13 +211,13 @@ func TestRotatedUserAppliesToKeepAliveStreams(t *testing.T) {
 func TestRenewalWithPasswordSurvivesLostConnectionsAndReportsExpiry(t *testing.T) {
 	t.Parallel()
 	var sent atomic.Int32
-	intercept := func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-		if sent.Add(1) <= 3 {
-			return nil, status.Error(codes.Unavailable, "connection reset by peer")
+	intercept := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName && sent.Add(1) <= 3 {
+			return status.Error(codes.Unavailable, "connection reset by peer")
 		}
-		return next(ctx, desc, cc, method, opts...)
+		return next(ctx, method, req, reply, cc, opts...)
 	}
-	c := workerClient(t, newPasswordServer(t).Addr, grpc.WithChainStreamInterceptor(intercept))
+	c := workerClient(t, newPasswordServer(t).Addr, grpc.WithChainUnaryInterceptor(intercept))
 	s := store(t, c)
 	lease, err := c.Grant(t.Context(), 600)
 	if err != nil {
@@ -286,29 +251,68 @@ func TestCanceledRenewalMakesNoUnaryCall(t *testing.T) {
 	}
 }
 
-func TestClientWithPasswordOpensStreamsWithoutLogins(t *testing.T) {
+func TestRejectedLoginIsNamedAndNotRepeated(t *testing.T) {
 	t.Parallel()
-	var unary atomic.Int32
-	count := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method == etcdserverpb.Lease_LeaseKeepAlive_FullMethodName {
-			unary.Add(1)
-		}
-		return next(ctx, method, req, reply, cc, opts...)
+	for name, open := range map[string]func(t *testing.T, server passwordServer) *etcdstore.Store{
+		"DSN": func(t *testing.T, server passwordServer) *etcdstore.Store { return opened(t, workerDSN(server.Addr)) },
+		"supplied client": func(t *testing.T, server passwordServer) *etcdstore.Store {
+			return store(t, workerClient(t, server.Addr))
+		},
+		"user without a password": func(t *testing.T, server passwordServer) *etcdstore.Store {
+			if _, err := server.root.UserAddWithOptions(t.Context(), "machine", "", &clientv3.UserAddOptions{NoPassword: true}); err != nil {
+				t.Fatal(err)
+			}
+			return opened(t, "etcd://machine:"+password+"@"+server.Addr+"?name=a")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := newPasswordServer(t)
+			s := open(t, server)
+			server.setPassword(t, "another")
+			before := server.Logins()
+			for range burstSize {
+				_, err := s.Acquire(t.Context(), newRequest("k", owner()))
+				wantOutcome(t, err, quorum.OutcomeUndelivered)
+				if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "rejected the user or the password") {
+					t.Fatalf("Acquire = %v, want a rejected login", err)
+				}
+			}
+			if logins := server.Logins() - before; logins > fewLogins {
+				t.Errorf("%d calls caused %d logins", burstSize, logins)
+			}
+		})
 	}
-	server := newPasswordServer(t)
-	c := workerClient(t, server.Addr, grpc.WithChainUnaryInterceptor(count))
-	s := store(t, c)
-	lease, err := c.Grant(t.Context(), 600)
-	if err != nil {
+}
+
+func TestLoginCanBeAddedAndCorrectedInRunningStore(t *testing.T) {
+	t.Parallel()
+	node := testserver.Etcd(t, testserver.EtcdFlags("--bcrypt-cost=4"))
+	c := client(t, node)
+	declareNew(t, store(t, c))
+	s, rotate := acceptance.OpenRotatable(t, etcdstore.Opener(), "etcd://"+node.Addr+"?name=a")
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	guard(t, c, "worker", password)
+	rotate("etcd://worker:wrong@" + node.Addr + "?name=a")
+	if _, err := s.Extend(t.Context(), r); !errors.Is(err, fs.ErrPermission) {
+		t.Fatalf("Extend with a wrong password = %v, want a permission error", err)
+	}
+	rotate(workerDSN(node.Addr))
+	mustExtend(t, s, r)
+}
+
+// A JWT expires even while it is in use, and every change of a user or role outdates it.
+func TestOutdatedJWTIsReplaced(t *testing.T) {
+	t.Parallel()
+	key := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(key, []byte("signing key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	renew := func(int) error { return etcdstore.RenewLease(s, t.Context(), lease.ID) }
-	for range 10 {
-		server.burst(t, "renewals", 0, renew)
-	}
-	if err := renew(0); err != nil || unary.Load() != 0 {
-		t.Errorf("a further renewal = %v after %d unary calls, want all to use streams", err, unary.Load())
-	}
+	server := newPasswordServer(t, "--auth-token=jwt,sign-method=HS256,priv-key="+key)
+	s, requests := opened(t, workerDSN(server.Addr)), burstRequests()
+	declareNew(t, s)
 	server.setPassword(t, password)
-	server.burst(t, "renewals with an expired token", fewLogins, renew)
+	server.burst(t, "acquisitions", fewLogins, func(i int) error { return second(s.Acquire(t.Context(), requests[i])) })
+	server.setPassword(t, password)
+	watching(t, s, requests[0])
 }

@@ -44,7 +44,7 @@ func (s *Store) reconnect(connected int64) {
 	}
 	// gRPC drops the connections to removed endpoints. The temporary endpoints lead to the same
 	// servers, because concurrent requests would fail if none were reachable.
-	client := s.client()
+	client := s.client
 	endpoints := client.Endpoints()
 	aliases := make([]string, len(endpoints))
 	for i, e := range endpoints {

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
@@ -67,10 +68,7 @@ func (w *sweeper) start() {
 			size, ok = w.sweepPage(ctx, max(size, minSweepPage))
 			w.endGrace()
 			if !ok {
-				select {
-				case <-ctx.Done():
-				case <-time.After(sweepBackoff):
-				}
+				delay.Sleep(ctx, sweepBackoff)
 			}
 		}
 	})
