@@ -127,11 +127,18 @@ func TestRejectedBatchIsRetriedSeparately(t *testing.T) {
 	lockNewKeys(t, s, "k", 128)
 }
 
+func tomorrow() time.Time { return time.Now().Add(24 * time.Hour) }
+
 func TestMissingCompactionIsReported(t *testing.T) {
 	_, c, s := fresh(t)
 	lockNewKeys(t, s, "k", 1)
+	if advice := etcdstore.CompactionAdvice(s, t.Context(), 50_000); advice != nil {
+		t.Errorf("advice before the first automatic compaction is due: %q", advice)
+	}
+	s = store(t, c)
+	etcdstore.SetClock(s, tomorrow)
 	if advice := etcdstore.CompactionAdvice(s, t.Context(), 100); advice != nil {
-		t.Errorf("advice for a new cluster: %q", advice)
+		t.Errorf("advice for a cluster with few revisions: %q", advice)
 	}
 	if advice := etcdstore.CompactionAdvice(s, t.Context(), 50_000); len(advice) != 1 {
 		t.Errorf("advice without compaction: %q", advice)
@@ -146,7 +153,7 @@ func TestMissingCompactionIsReported(t *testing.T) {
 
 // Some versions of etcd 3.6 show their status only to the root role.
 func TestMissingCompactionIsReportedWithoutServerStatus(t *testing.T) {
-	node := testserver.Etcd(t)
+	node, _, _ := fresh(t)
 	busyAndRestricted := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if _, ok := req.(*etcdserverpb.StatusRequest); ok {
 			return rpctypes.ErrGRPCPermissionDenied
@@ -160,6 +167,7 @@ func TestMissingCompactionIsReportedWithoutServerStatus(t *testing.T) {
 	s := store(t, clientOf(t, clientv3.Config{
 		Endpoints: []string{node.Addr}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(busyAndRestricted)},
 	}))
-	declareNew(t, s)
+	etcdstore.SetClock(s, tomorrow)
+	mustAcquire(t, s, newRequest("k", owner()))
 	await(t, slack, "advice about compaction", func() bool { return len(s.Advice()) == 1 })
 }
