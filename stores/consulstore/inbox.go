@@ -101,7 +101,7 @@ func (c *call) planInbox(p *plan, dir string, after waitlist.List) api.TxnOps {
 	e := p.before.inInbox(own)
 	if e == nil {
 		first := rand.N(inboxSlots)
-		if c.cached { // avoid the slots of the preceding holders, which the snapshot may lack
+		if !c.state.wasRead() { // avoid the slots of the preceding holders, which the snapshot may lack
 			first = int(p.before.count.Number % inboxSlots)
 		}
 		e = p.before.freeSlot(first)

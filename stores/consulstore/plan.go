@@ -137,7 +137,7 @@ func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Rec
 	// issues no token and needs no comparison.
 	p.checkRecord = len(p.ops) == 0 && c.Verb != request.Release && !c.hooks.ignoreRecord
 	p.ops = slices.Concat(p.ops, count, queue, ops)
-	if c.handsOver && len(drops) > 0 {
+	if c.state.handsOver() && len(drops) > 0 {
 		c.addHandover(p)
 	}
 	// Check the owner's vote before any key is deleted.
@@ -159,7 +159,7 @@ func (c *call) planCount(p *plan, dir string, state *model.KeyState, votesChange
 	count := c.op(api.KVCAS, dir+countPart)
 	count.KV.Index = p.before.countIndex
 	changed := votesChanged || p.after.count != p.before.count
-	sawOtherWaiters := len(state.Queue) > 1 && !c.cached
+	sawOtherWaiters := len(state.Queue) > 1 && c.state.wasRead()
 	switch {
 	case !changed && (c.Verb == request.Release || sawOtherWaiters):
 		return nil

@@ -77,7 +77,7 @@ func (c *call) planQueue(p *plan, dir string, rec *model.Record, state *model.Ke
 	switch {
 	case c.Verb == request.Extend:
 		return nil
-	case c.Verb == request.Release && voteEnds && !c.handsOver:
+	case c.Verb == request.Release && voteEnds && !c.state.handsOver():
 		p.readsQueue = true
 		return api.TxnOps{c.op(api.KVGetTree, dir+queuePart)}
 	case c.waits() && p.own != nil && before.Has(own):
