@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const (
@@ -42,7 +44,7 @@ func (t *Throttle) Do(ctx context.Context, send func() error) error {
 		retryAfter = min(retryAfter, MaxPause)
 		t.pause(retryAfter, err)
 		backoff := firstBackoff << retry
-		if retry == maxRetries || !sleep(ctx, retryAfter+backoff/2+rand.N(backoff)) {
+		if retry == maxRetries || !sleepInTime(ctx, retryAfter+backoff/2+rand.N(backoff)) {
 			return err
 		}
 	}
@@ -66,7 +68,7 @@ func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
 	if cause == nil {
 		return nil
 	}
-	if left := time.Until(end); left > 0 && !sleep(ctx, left) {
+	if left := time.Until(end); left > 0 && !sleepInTime(ctx, left) {
 		return cause
 	}
 	return nil
@@ -76,15 +78,10 @@ func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
 // that waited for every Retry-After would have too few attempts to keep its lock.
 func HolderPause(ttl time.Duration) time.Duration { return ttl / 30 }
 
-// sleep waits for d and returns true, unless ctx is done first or its deadline is too close.
-func sleep(ctx context.Context, d time.Duration) bool {
+// sleepInTime waits for d and returns true, unless ctx is done first or its deadline is too close.
+func sleepInTime(ctx context.Context, d time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 		return false
 	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return delay.Sleep(ctx, d)
 }

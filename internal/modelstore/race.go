@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Races serializes one client's concurrent writes to a key on servers that offer only
@@ -54,17 +56,10 @@ func (r *Race) Lost(ctx context.Context, took time.Duration) error {
 			return ctx.Err()
 		}
 	}
-	if took <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(rand.N(min(time.Duration(r.lost)*took, longestPause) + 1))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if took > 0 && !delay.Sleep(ctx, rand.N(min(time.Duration(r.lost)*took, longestPause)+1)) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // Explain adds the number of conflicts to a timeout error.

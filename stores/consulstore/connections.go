@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 
@@ -125,16 +124,6 @@ func checkListing(meta *api.QueryMeta, err error) error {
 		return api.StatusError{Code: http.StatusForbidden, Body: "Permission denied: the server omitted keys from a listing"}
 	}
 	return err
-}
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // query returns the options for one request. Reads are consistent, because a deposed leader

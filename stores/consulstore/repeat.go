@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -53,7 +54,7 @@ func connectionLost(err error) bool {
 func repeatInterrupted(ctx context.Context, try func() error) error {
 	for n := 1; ; n++ {
 		err := try()
-		if n == maxTries || !errors.As(err, new(interruptedError)) || sleep(ctx, retryPause) != nil {
+		if n == maxTries || !errors.As(err, new(interruptedError)) || !delay.Sleep(ctx, retryPause) {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/httpconn"
 	"github.com/quorumlock/quorum/internal/request"
 )
@@ -169,8 +170,8 @@ func (w *watcher) nextVotes(ctx context.Context) (pairs api.KVPairs, index uint6
 		return w.listChanged(ctx, dir, w.votesIndex)
 	}
 	if w.votes != nil { // all watchers poll at the same instant, so that their reads are batched
-		if err := sleep(ctx, pollInterval-time.Since(w.created)%pollInterval); err != nil {
-			return nil, 0, err
+		if !delay.Sleep(ctx, pollInterval-time.Since(w.created)%pollInterval) {
+			return nil, 0, ctx.Err()
 		}
 	}
 	pairs, err = w.poll(ctx, w.polls, dir)
@@ -393,8 +394,8 @@ func (s *Store) nextListing(ctx context.Context, wake *wakeKey) (*wakeListing, e
 	if latest := s.listing.latest.Load(); latest != previous {
 		return latest, nil
 	}
-	if err := sleep(ctx, listingInterval-time.Since(previous.received)); err != nil {
-		return nil, err
+	if !delay.Sleep(ctx, listingInterval-time.Since(previous.received)) {
+		return nil, ctx.Err()
 	}
 	pairs, index, err := s.listChanged(ctx, wakeDir, previous.index)
 	if err != nil {

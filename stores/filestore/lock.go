@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // errLocked means that another open file has the lock.
@@ -84,11 +86,6 @@ func (d *directory) pollLock(ctx context.Context, f *os.File, kind lockKind) err
 		if err := d.tryLock(f, kind); !errors.Is(err, errLocked) {
 			return err
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause/2))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
+		delay.Sleep(ctx, pause/2+rand.N(pause/2))
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Levels of PRAGMA synchronous.
@@ -135,11 +137,7 @@ func retryBusy(ctx context.Context, f func() error) error {
 		if err == nil || !isBusy(err) {
 			return err
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause/2))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !delay.Sleep(ctx, pause/2+rand.N(pause/2)) {
 			return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/model"
 	"github.com/quorumlock/quorum/internal/request"
 )
@@ -44,11 +45,7 @@ func (s *Store) Watch(ctx context.Context, r quorum.Request, notify func(quorum.
 			changed = time.Now()
 		}
 		before = current
-		timer := time.NewTimer(min(max(time.Since(changed)/10, shortestPoll), longestPoll))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !delay.Sleep(ctx, min(max(time.Since(changed)/10, shortestPoll), longestPoll)) {
 			return nil
 		}
 	}
