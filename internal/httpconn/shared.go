@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// Over HTTP/2, all requests share one connection, and a timeout does not close it. If that connection is dead, every
+// later request times out too. Closing it could fail other requests, such as the application's own watch on a server
+// that is merely slow. It is therefore drained: new requests use a new connection, and the old one closes when its
+// requests have finished.
+
 const (
 	// drainInterval limits how often an HTTP/2 connection is drained, because each replacement costs
 	// a server that may be overloaded a TLS handshake.

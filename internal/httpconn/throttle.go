@@ -9,6 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// A client that retries a throttled request immediately adds to the server's overload. For example, after status 429
+// with "Retry-After: 5", new acquisitions should wait five seconds. A holder whose lock expires in three cannot wait
+// that long, so each call states the longest pause that it accepts.
+
 const (
 	// A throttled request without Retry-After is repeated with exponential backoff.
 	firstBackoff = 10 * time.Millisecond

@@ -2,6 +2,10 @@ package modelstore
 
 import "sync"
 
+// A server that is restored from a backup has lost the votes granted since, and does not announce that. A client can
+// notice it by remembering how far the server had come: if it has seen write 900, a response from write 500 proves a
+// loss.
+
 // Position is a point in a server's history. It increases with every write, and decreases only
 // when an older state, such as a backup, is restored.
 type Position struct {

@@ -14,6 +14,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// A call to a server takes several requests, and its error must say whether any of them may have had an effect. For
+// example, an acquisition whose first read times out is undelivered and needs no release, but one whose write times
+// out may have left a vote. [Call] tracks that, and applies one deadline to all requests.
+
 // Remote holds what is common to stores that read from a server, apply the model and write the
 // result back.
 type Remote struct {

@@ -11,6 +11,11 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+// Replacing a lock value on a server that cannot run code takes a read and a conditional write. The caller has
+// usually just read the value, however, for example to increment a number in it. The cache keeps the version from
+// that read, so the write needs one round trip. If another client has changed the value, the write fails and the
+// value is read again.
+
 // ValueSnapshot is a consistent snapshot of a lock value and the store's record, for a [quorum.ValueStore].
 type ValueSnapshot[Version any] struct {
 	Record   model.Record

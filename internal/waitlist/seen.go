@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+// A waiter that has crashed must leave the queue, but the server has no clock by which its entry could expire. A live
+// waiter changes its line whenever it polls. If an entry lasts for 3 s and this client reads the same line 3 s apart,
+// the waiter therefore counts as gone.
+
 // Seen tracks how long this client has seen each queue entry unchanged. The zero value is ready to
 // use.
 type Seen struct {

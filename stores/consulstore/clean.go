@@ -14,6 +14,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// A lock's token counter outlives its votes, so a program that locks a million order numbers would leave a million
+// keys. Clients delete idle counters in the background. Tokens still increase, because a lock without a counter
+// continues from the record's high-water mark, and a counter is deleted only after that mark has passed it.
+
 // verbClean names the operation in the errors of Clean.
 const verbClean request.Verb = "clean"
 

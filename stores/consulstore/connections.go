@@ -13,8 +13,9 @@ import (
 	"github.com/quorumlock/quorum/internal/httpconn"
 )
 
-// Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200
-// from one address. Each kind of request has its own limit, so that no kind starves another.
+// Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200 from one address. A
+// client that watched 200 keys would have none left to renew its locks. Each kind of request therefore has its own
+// limit, so that no kind starves another.
 const (
 	maxTxnRequests     = 16
 	maxSessionRequests = 32

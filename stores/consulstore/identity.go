@@ -9,6 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// Two members of a quorum must not be the same cluster, or one failure would remove two votes. Addresses do not
+// reveal that: for example, consul-a:8500 and consul-b:8500 may be two agents of one cluster. Each cluster therefore
+// stores a random ID, which clients compare.
+
 // identityKey holds a random ID for the cluster, because Consul has none that every ACL token can
 // read. The key is outside all prefixes, so that two members on one cluster are detected even if
 // their prefixes differ.

@@ -13,6 +13,9 @@ import (
 	"github.com/quorumlock/quorum/internal/waitlist"
 )
 
+// A lock's queue is one key, so concurrent changes conflict. If 20 waiters join while the holder releases, one
+// transaction succeeds and the others start over, which delays the next holder.
+//
 // A waiter that joins a long queue writes its entry to a slot of the lock's inbox instead of
 // rewriting the queue, so that it does not conflict with the holder or with other waiters.
 // Every read treats the inbox as part of the queue, and every write of the queue empties the

@@ -15,6 +15,9 @@ import (
 // or another process keeps renewing the old session. If it were then applied, the vote could end before
 // the time that the last renewal promised.
 //
+// For example, a move to a new 20 s session is delayed for 15 s, while renewals keep the old 10 s session alive. The
+// last renewal has promised 10 s, but after the move the vote could end in 5.
+//
 //  1. A move first announces itself by rewriting the vote's key. It creates the new session only after
 //     that write has been applied, and its transaction compares the index that the announcement wrote.
 //  2. A renewal reads that key consistently, and rewrites it unless it has the index of this client's last

@@ -11,11 +11,11 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// Every session belongs to a catalog node, by default that of the agent that created it. Consul
-// destroys the session when the node leaves the catalog, which happens when a client agent shuts
-// down, after force-leave, and when autopilot removes a failed server. The store therefore creates
-// its sessions on a node that has no agent. The leader removes only nodes with a gossip health
-// check, so that node stays until an operator deregisters it.
+// Every session belongs to a catalog node, by default that of the agent that created it. Consul destroys the session
+// when the node leaves the catalog, which happens when a client agent shuts down, after force-leave, and when
+// autopilot removes a failed server. Restarting one agent would thus free every lock acquired through it, while the
+// holders keep working. The store therefore creates its sessions on a node that has no agent. The leader removes only
+// nodes with a gossip health check, so that node stays until an operator deregisters it.
 //
 // Only the first registration needs an ACL permission. A client that cannot use the node grants no locks.
 

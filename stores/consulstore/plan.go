@@ -17,6 +17,11 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// The model, which holds the locking rules, changes a lock's state in memory, whereas Consul needs operations on
+// individual keys. A plan is the difference between the state before and after a decision, with the comparisons that
+// keep it valid. For example, a granted acquisition compares the record, replaces the counter if it is unchanged, and
+// locks a new vote key with a session.
+
 // plan is the transaction that applies one decision of the model.
 type plan struct {
 	txn

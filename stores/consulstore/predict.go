@@ -8,6 +8,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// Reading a lock before writing it doubles the time of an acquisition, although the result is often known. For
+// example, a worker that locks the same key in a loop always finds the key as it left it.
+//
 // An acquisition can skip its read by predicting that the key is as this client's latest release
 // left it. This is safe because the transaction compares the record, the counter and the queue, and
 // every new vote or tombstone changes the counter.

@@ -20,6 +20,9 @@ import (
 // repeats only reads. A call therefore starts over after such a failure, or after losing its connection
 // to the agent. It does not send a copy of a slow request, because the agent would use the same server.
 //
+// For example, the leader applies a release and fails before it responds. The repeated release finds no vote, and
+// without the rules below, the call would report that the lock had been lost.
+//
 // The transaction that failed is a stray: it may have been applied, or may still be. It compares the
 // index of what it changes, and the model treats a request that has been executed as a duplicate.
 // Three cases need more:

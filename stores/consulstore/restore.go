@@ -15,6 +15,10 @@ import (
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
+// A cluster that is restored from a snapshot has lost the votes granted since, although their holders are still
+// working. Clients must notice that and start a quarantine. For example, a client has written a key at index 900, and
+// later finds that key at index 500.
+//
 // Consul's Raft index keeps increasing across a snapshot restore. The only evidence of a
 // restore is a key whose index is lower than one that a client has seen, and the next write
 // of that key destroys the evidence. Two kinds of key provide it:

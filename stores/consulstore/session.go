@@ -14,6 +14,11 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// Consul expires only sessions, so every vote is a key that its own session holds, and a renewal of the vote renews
+// that session. Creating a session costs a Raft write, so a client reuses them: after it releases lock A, the same
+// session can hold its vote for lock B. That is safe only if no delayed transaction can still lock another key with
+// it.
+
 // session is a Consul session that this client created, as of its last renewal. It is immutable,
 // because several calls may read it. At any time it serves one attempt of one owner on one key;
 // otherwise the delayed end of an older attempt could remove the vote of a newer one.

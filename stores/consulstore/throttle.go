@@ -15,6 +15,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// A throttled request had no effect and can be repeated, whereas after other failures the outcome is unknown. For
+// example, an acquisition with status 429 is sent again after a pause, but one that a proxy fails with status 502 may
+// have left a vote.
+//
 // Consul throttles requests in three ways, always before it executes them:
 //
 //   - limits.http_max_conns_per_client: status 429 with an explanation

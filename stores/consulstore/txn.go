@@ -16,6 +16,10 @@ import (
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
+// Every Consul transaction is an HTTP request and, if it writes, a Raft entry, so a busy client combines the
+// transactions of different locks. Consul applies all operations or none, however. If one of ten acquisitions in a
+// batch has a conflict, the store reports that one as rejected and sends the other nine again.
+
 const (
 	// maxOps is the limit of 64 operations per transaction in Consul 1.13, less the five
 	// that [Store.merge] may add.

@@ -12,10 +12,10 @@ import (
 	"github.com/quorumlock/quorum/internal/waitlist"
 )
 
-// Consul notifies clients through queries that block until a key changes. If all waiters watched
-// the queue, every change would wake all of them. Instead, each waiting client has a wake key that
-// holds the places of its waiters. A transaction that changes the queue also writes the affected
-// wake keys, usually one or two regardless of the queue's length.
+// Consul notifies clients through queries that block until a key changes. If all waiters watched the queue, every
+// change would wake all of them: with 100 waiters, each release would cause 100 responses. Instead, each waiting
+// client has a wake key that holds the places of its waiters. A transaction that changes the queue also writes the
+// affected wake keys, usually one or two regardless of the queue's length.
 //
 // Wake keys are stored outside the lock's directory, so that reading the lock does not return them.
 

@@ -18,6 +18,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// Consul reports changes through queries that block until a key changes, and each occupies a connection. A client
+// that waits for 100 locks cannot afford 100 of them. The first eight keys therefore get their own queries. The
+// others share one query for all wake keys (see wakekey.go), and their votes are polled.
+
 const (
 	// queryLimit is how long the server holds a blocking query; it adds up to a sixteenth.
 	// A connection that was dropped silently goes unnoticed for that long.

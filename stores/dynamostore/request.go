@@ -21,6 +21,10 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// The AWS SDK retries failed requests, which is unsafe for a conditional write. For example, a write is applied but
+// its response is lost. The retry then fails its condition, and the store would report a conflict for a vote that
+// exists. This file sets the retry policy of each request, and separates certain rejections from unknown outcomes.
+
 // forWrite makes the SDK send a request once. A second attempt could report a conflict with the first,
 // or recreate an item that was deleted in between. net/http does not resend the request either, even
 // after a redirect or on a broken connection, because the SDK sets no Request.GetBody.

@@ -17,6 +17,11 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// Reads and writes do not show whether a table is still safe for locks. For example, a table that was restored under
+// the same name lacks the latest votes, and a global table accepts conflicting writes in two regions. The driver
+// therefore describes the table regularly: a new table ID starts a quarantine, and an unsupported table fails every
+// call.
+
 const (
 	// DescribeTable has a low quota for the whole account, so its result is cached. The age is measured
 	// on the server's clock, which also advances while the client is suspended.

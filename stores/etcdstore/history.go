@@ -4,6 +4,11 @@ import (
 	"sync"
 )
 
+// A cluster that is restored from a backup has lost the votes granted since, although their holders are still
+// working. etcd does not announce a restore, so clients must notice it. For example, a client has seen revision 900,
+// and its next request finds revision 500. It then starts a quarantine, during which the store grants nothing until
+// the lost votes would have expired.
+
 // history detects that the cluster was wiped or restored from a backup.
 //
 // A cluster's revision never decreases, so a linearizable request finds at least

@@ -13,6 +13,9 @@ import (
 // another process keeps renewing the old lease. If it then committed, the vote could end before the time
 // that the last renewal promised.
 //
+// For example, a move to a new 20 s lease is delayed for 15 s, while renewals keep the old 10 s lease alive. The last
+// renewal has promised 10 s, but after the move the vote would end in 5.
+//
 // Every vote has a guard, a key whose revision every renewal and move compares and that other owners do
 // not write while the vote exists: the counter for a writer, and the vote itself for a reader.
 //

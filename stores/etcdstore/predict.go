@@ -15,6 +15,11 @@ import (
 	"github.com/quorumlock/quorum/internal/waitlist"
 )
 
+// Reading a lock before writing it doubles the time of an acquisition, although the result is usually known. For
+// example, a client that released a lock with the counter at 7 expects to find exactly that. It skips the read, and
+// its transaction compares the counter and checks that the lock has no other keys. If another client has used the
+// lock, the call falls back to a read.
+
 // maxPredictions bounds the number of locks that the predictor remembers.
 const maxPredictions = 10_000
 

@@ -8,6 +8,11 @@ import (
 	"time"
 )
 
+// A gateway can drop a connection without telling either side, and a frozen member keeps its connections open. gRPC
+// continues to send requests on both, and each times out. For example, with one of three members frozen, every third
+// request would hang. After a timeout, the store therefore makes the client open new connections, which only working
+// members accept.
+
 // reconnectEvery limits how often timeouts cause a reconnection, to avoid adding load to a server
 // that is merely slow.
 const reconnectEvery = 5 * time.Second

@@ -15,6 +15,11 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// The record is the one key that all locks share. It holds the accepted quorum configurations, the state of the
+// quarantine and the step, a high-water mark for tokens. The model expects a server clock for the last two, but etcd
+// exposes none. A quarantine of 30 s is therefore a key with a lease of 30 s, and the step follows the clients'
+// clocks.
+
 // quarantineName returns the public name of a quarantine, which is the ID of its lease. The server
 // never reuses lease IDs.
 func quarantineName(lease int64) string { return strconv.FormatInt(lease, 16) }

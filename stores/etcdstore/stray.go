@@ -12,6 +12,9 @@ import (
 // A call repeats its transaction if a member fails or is slow, and continues with the first response.
 // The copies without a response are strays: one may have committed, or may still commit.
 //
+// For example, a slow member commits the first copy of a release. The second copy then finds no vote, and without the
+// rules in this file, the call would report that the lock had been lost.
+//
 // If the response is a conflict, the call decides again as usual. The model treats a request that has
 // already been executed as a duplicate, and gives the same response except in two cases, which
 // [call.accountForStrays] and [wroteRecord] handle.

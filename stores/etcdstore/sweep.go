@@ -16,6 +16,11 @@ import (
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
+// A lock's token counter outlives its votes, so a program that locks a million order numbers would leave a million
+// keys. Clients delete idle counters in the background. Tokens still increase, because a lock without a counter
+// continues from the record's step, a high-water mark that advances every five minutes, and a counter is deleted only
+// after the step has passed it.
+
 const (
 	sweepTimeout = time.Minute            // for one client's share of a pass
 	sweepBackoff = time.Second            // after an error, or when another client is sweeping

@@ -11,6 +11,11 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
+// The etcd client puts all watches with the same gRPC metadata on one stream, and keeps using that stream after the
+// store has replaced its connections. A watch that starts after a gateway has dropped the old connection would join
+// the dead stream. The store therefore selects streams through their metadata, and closes those that it no longer
+// uses.
+
 // streamID identifies the watches that share a stream. After a reconnection, new watches must not
 // join the stream on the dead connection, nor a retry the stream that rejected it.
 type streamID struct {

@@ -8,6 +8,9 @@ import (
 	"io"
 )
 
+// A process can be killed in the middle of a write. If that left half of a new vote on top of the old one, no process
+// could use the lock again.
+//
 // A cell is a file that holds one value. It is overwritten in place, and other processes see
 // either the old or the new value, even if the writer is killed. Its header is:
 //

@@ -15,6 +15,10 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+// The store's directory may be in a place that other users can reach, such as /tmp. One of them could, for example,
+// replace a key's file with a symbolic link, so that the store overwrites another file. The store therefore checks
+// the directory's owner and mode, opens all files relative to it, and rejects links.
+
 // Files at the top of the directory. Key files are in subdirectories; see name.go.
 const (
 	lockName   = "lock"   // empty; locked during each call, and never removed

@@ -14,6 +14,9 @@ import (
 // errLocked means that another open file has the lock.
 var errLocked = errors.New("locked by another process or store")
 
+// Each call reads a key's file, decides and writes the result. Without mutual exclusion, two processes could both
+// read that a lock is free, and both write their vote.
+//
 // A flock on one file protects the directory during each call, for tens of microseconds. It is
 // never held for a whole lease, so neither a killed process nor a daemon that it started can
 // extend a lease beyond its TTL. A process that is suspended during a call blocks the store; other

@@ -12,6 +12,11 @@ import (
 	"github.com/quorumlock/quorum/internal/platform"
 )
 
+// Syncing every write would make each call wait for the disk, but unsynced files can lose data in a power failure.
+// For example, a key's counter may fall back from 9 to 7, although token 8 must never be issued again. The store
+// therefore syncs only the record, whose step is an upper bound for all counters, and continues above that bound
+// after a reboot.
+
 // record is the state of the store as a whole. It is synced before a call returns. It changes when
 // a quarantine begins or ends, and when the step moves, which happens at most every five minutes
 // except for large floors. Key files need no fsync:

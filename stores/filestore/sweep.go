@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// A key's file outlives its votes, because it holds the token counter. A program that locks a million order numbers
+// would leave a million files, and the store has no background process to remove them.
+//
 // A call that creates a key file also examines a few other files and removes idle ones. It
 // examines more files than it creates, which bounds the directory's size without making any call
 // slow. A call that moves the step waits for the disk anyway, so it examines more, which also

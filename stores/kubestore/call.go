@@ -22,6 +22,9 @@ import (
 // earlier state, so if it is unchanged, it was unchanged during the write, and the update was
 // atomic. Otherwise the model decides again. The caller has had no response yet, so the
 // intermediate write grants no vote.
+//
+// For example, another client starts a quarantine between this call's read and its write of a vote. The write
+// succeeds, but the reread shows the quarantine, and the call decides again on that state.
 type call struct {
 	*Store
 	modelstore.Call

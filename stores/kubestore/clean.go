@@ -11,6 +11,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// A lock's Lease outlives its votes, because it holds the token counter. A program that locks a million order numbers
+// would leave a million Leases, so clients delete idle ones. Tokens still increase, because a lock without a Lease
+// continues from the record's high-water mark, and a Lease is deleted only after that mark has passed its counter.
+
 // verbClean names the operation in the errors of Clean.
 const verbClean request.Verb = "clean"
 

@@ -13,6 +13,10 @@ import (
 	"k8s.io/client-go/rest"
 )
 
+// client-go reads a kubeconfig once, so a holder would lose its lock when the token in that file is rotated. A store
+// from a DSN therefore reads the file again after a failure. For example, a renewal gets status 401, the store loads
+// the new token, and the next renewal succeeds. A file that now names another cluster is ignored.
+
 // reloadInterval is the minimum time between two reads of the client configuration.
 const reloadInterval = time.Second
 

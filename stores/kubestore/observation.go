@@ -17,6 +17,9 @@ import (
 // expiry is never early as long as both clocks run at about the same rate.
 //
 // Two reads suffice, because a beat that is the same in both cannot have changed in between.
+//
+// For example, a client reads a vote with a TTL of 15 s. Its beat, a random value that each renewal replaces, is "x".
+// If the beat is still "x" 15 s later, the holder has not renewed, and the client may take the lock.
 type observations struct {
 	mu      sync.Mutex
 	leases  map[string]*observation

@@ -8,6 +8,11 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
+// A client may expire a vote only after it has observed the vote for a whole TTL; see observation.go. A job that
+// tries once and exits would therefore never get the lock of a holder that crashed last week. If the vote's own
+// timestamp says that it should have ended, the store marks the rejection as overdue, and the caller waits for that
+// TTL instead of giving up.
+
 // markOverdue sets [quorum.RefusedError.Overdue] in the error of an acquisition. It compares the wall clocks of
 // two clients, so nothing may expire because of its result.
 func (c *call) markOverdue(err error) {

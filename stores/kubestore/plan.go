@@ -11,6 +11,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// The model, which holds the locking rules, works with expiry times, but Leases cannot store any that other clients
+// could trust. A plan converts the model's changes to the stored form. For example, if a renewal moves a vote's
+// expiry, the vote gets a new beat, a random value whose change makes all clients restart their countdown.
+
 // plan holds the changes from one decision of the model.
 type plan struct {
 	before *snapshot

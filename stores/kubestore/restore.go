@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
 
+// A cluster whose etcd is restored has lost the votes granted since the backup, although their holders are still
+// working. Clients must notice that and start a quarantine. For example, a client has seen a Lease at version 900,
+// and later reads it at version 500.
+//
 // The only evidence of an etcd restore is a resource version that is lower than one a client
 // has seen, and it disappears as further writes catch up. A client that finds such evidence
 // therefore remembers it until a quarantine has incremented the generation of the record.

@@ -15,6 +15,11 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// A waiter that only polls learns of a release late, so it watches the lock's Lease. A watch on a dead connection
+// looks like a lock that nobody releases, however. For example, after a gateway has dropped the connection, no event
+// and no error arrives. The store therefore probes a server that has been silent for a while, and restarts its
+// watches on a new connection if that fails.
+
 const (
 	watchLimit    = 5 * time.Minute  // of one watch request, after which the next starts
 	shortestWatch = time.Second      // a watch that ends sooner has failed

@@ -12,6 +12,10 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 )
 
+// Some failures are permanent for a MongoDB client, although a new client would work. For example, a client keeps the
+// password that it was created with, so after a rotation it cannot open another connection. A store from a DSN
+// therefore replaces its client after a failure with outdated credentials, and after a long time without a primary.
+
 // outageLimit is how long a client may find no primary, and exceeds an election. A client ignores a
 // primary whose term is below one that it has seen, so it would never use a rebuilt replica set.
 var outageLimit = 20 * time.Second

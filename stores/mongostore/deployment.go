@@ -14,6 +14,10 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// The store's safety depends on how MongoDB replicates, but other services accept the same commands. For example,
+// DocumentDB speaks the protocol on top of different storage. The driver therefore checks the primary before its
+// first write, and again after a failure.
+
 var (
 	errEmulation  = unsupported("a server that does not replicate as MongoDB does, such as DocumentDB, Cosmos DB or FerretDB,", "use a MongoDB replica set")
 	errStandalone = unsupported("a standalone server", "start mongod with --replSet and run rs.initiate(); one member is sufficient")

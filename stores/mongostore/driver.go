@@ -17,6 +17,11 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// A deposed primary can still serve reads for a while. For example, it may show a lock as free after the new primary
+// has granted it. It cannot commit a write, however, because that needs a majority. Every read that decides something
+// therefore follows a committed write, and uses the snapshot at that write's timestamp. A call with nothing to write
+// updates an otherwise unused barrier document.
+
 const (
 	pageSize = 100
 	barriers = 64 // concurrent updates of one document would conflict

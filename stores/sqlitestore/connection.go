@@ -13,6 +13,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// The store may share its connections with the application, but needs other settings. For example, with the
+// application's busy_timeout of 30 s, a call with a timeout of one second would block inside SQLite, where it cannot
+// be canceled. Each call therefore changes the settings that it needs, waits for locks itself, and restores the
+// settings afterward.
+
 // Levels of PRAGMA synchronous.
 const (
 	normal = 1

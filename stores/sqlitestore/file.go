@@ -16,6 +16,10 @@ import (
 	"github.com/quorumlock/quorum/internal/platform"
 )
 
+// Processes exclude each other only if they use the same file. For example, if someone deletes the database while a
+// holder has it open, the next process creates a new one and acquires the same lock. The store therefore checks that
+// its path still leads to the file that it opened, and likewise for the WAL file.
+
 // machine abstracts the operating system, so that tests can simulate reboots and clock changes.
 type machine struct {
 	boot    string      // identifies the current boot

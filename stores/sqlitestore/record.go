@@ -10,6 +10,11 @@ import (
 	"github.com/quorumlock/quorum/internal/platform"
 )
 
+// Syncing every commit would make each call wait for the disk, but unsynced commits can be lost in a power failure.
+// For example, a key's counter may fall back from 9 to 7, although token 8 must never be issued again. The store
+// therefore syncs only changes of the record, whose step is an upper bound for all counters, and continues above that
+// bound after a reboot.
+
 // record is the state of the store as a whole.
 //
 // A commit that changes the record is durable regardless of PRAGMA synchronous. In WAL mode other

@@ -12,9 +12,9 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// SQLite does not notify other processes of changes, so a watch polls the key's row. The interval
-// is a tenth of the time since the last change, which delays a wakeup by at most a tenth of the
-// wait and keeps long-held locks cheap. PRAGMA data_version would need a dedicated connection, and
+// SQLite does not notify other processes of changes, so a watch polls the key's row. The interval is a tenth of the
+// time since the last change, which delays a wakeup by at most a tenth of the wait and keeps long-held locks cheap: a
+// second after a change, the row is read every 100 ms. PRAGMA data_version would need a dedicated connection, and
 // many programs allow only one.
 const (
 	shortestPoll = 5 * time.Millisecond
