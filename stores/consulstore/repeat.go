@@ -12,12 +12,16 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
 // An agent that loses its server fails the requests in flight and moves on to the next server, but
 // repeats only reads. A call therefore starts over after such a failure, or after losing its connection
 // to the agent. It does not send a copy of a slow request, because the agent would use the same server.
+//
+// For example, the leader applies a release and fails before it responds. The repeated release finds no vote, and
+// without the rules below, the call would report that the lock had been lost.
 //
 // The transaction that failed is a stray: it may have been applied, or may still be. It compares the
 // index of what it changes, and the model treats a request that has been executed as a duplicate.
@@ -53,7 +57,7 @@ func connectionLost(err error) bool {
 func repeatInterrupted(ctx context.Context, try func() error) error {
 	for n := 1; ; n++ {
 		err := try()
-		if n == maxTries || !errors.As(err, new(interruptedError)) || sleep(ctx, retryPause) != nil {
+		if n == maxTries || !errors.As(err, new(interruptedError)) || !delay.Sleep(ctx, retryPause) {
 			return err
 		}
 	}

@@ -7,11 +7,16 @@ import (
 	"math/rand/v2"
 	"os"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // errLocked means that another open file has the lock.
 var errLocked = errors.New("locked by another process or store")
 
+// Each call reads a key's file, decides and writes the result. Without mutual exclusion, two processes could both
+// read that a lock is free, and both write their vote.
+//
 // A flock on one file protects the directory during each call, for tens of microseconds. It is
 // never held for a whole lease, so neither a killed process nor a daemon that it started can
 // extend a lease beyond its TTL. A process that is suspended during a call blocks the store; other
@@ -84,11 +89,6 @@ func (d *directory) pollLock(ctx context.Context, f *os.File, kind lockKind) err
 		if err := d.tryLock(f, kind); !errors.Is(err, errLocked) {
 			return err
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause/2))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
+		delay.Sleep(ctx, pause/2+rand.N(pause/2))
 	}
 }

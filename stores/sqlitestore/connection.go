@@ -9,7 +9,14 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
+
+// The store may share its connections with the application, but needs other settings. For example, with the
+// application's busy_timeout of 30 s, a call with a timeout of one second would block inside SQLite, where it cannot
+// be canceled. Each call therefore changes the settings that it needs, waits for locks itself, and restores the
+// settings afterward.
 
 // Levels of PRAGMA synchronous.
 const (
@@ -135,11 +142,7 @@ func retryBusy(ctx context.Context, f func() error) error {
 		if err == nil || !isBusy(err) {
 			return err
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause/2))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !delay.Sleep(ctx, pause/2+rand.N(pause/2)) {
 			return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}
