@@ -1,0 +1,47 @@
+package semaphore
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// maxRemembered bounds the memory of a Locker that uses many semaphores.
+const maxRemembered = 1024
+
+// History remembers the Holds of a Locker's semaphores. The zero value is ready to use.
+type History struct {
+	mu    sync.Mutex
+	holds map[string]*Holds
+}
+
+// Of returns the Holds of the semaphore key.
+func (h *History) Of(key string) *Holds {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.holds[key] == nil {
+		if h.holds == nil || len(h.holds) == maxRemembered {
+			h.holds = map[string]*Holds{}
+		}
+		h.holds[key] = new(Holds)
+	}
+	return h.holds[key]
+}
+
+// Holds estimates how long slots are held. The zero value knows no hold. It is safe for concurrent use.
+type Holds struct{ mean atomic.Int64 }
+
+// Mean returns the estimate, or 0 until a slot has ended.
+func (h *Holds) Mean() time.Duration { return time.Duration(h.mean.Load()) }
+
+// Record updates the mean, in which the latest hold has a weight of a quarter. The first one counts
+// double, so that a single short hold does not end the order. An unusually long one counts only in part,
+// because a stall of the holders would otherwise send the resulting backlog to the turnstile.
+func (h *Holds) Record(hold time.Duration) {
+	if mean := h.Mean(); mean > 0 {
+		hold = (3*mean + min(hold, max(2*mean, slotWait/4))) / 4
+	} else {
+		hold *= 2
+	}
+	h.mean.Store(int64(max(hold, 1)))
+}
