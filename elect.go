@@ -74,7 +74,7 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 		Hold:         l.holdPreference,
 		FollowsCrash: func(lease *Lease) bool { return lease.Previous() == PreviousExpired },
 		Owner: func(ctx context.Context, key string) string {
-			holder, _ := l.leader(withReadLimit(ctx, b.readLimit(&s, 0)), key)
+			holder, _ := l.leader(ctx, key, b.readLimit(&s, 0))
 			return holder.Owner
 		},
 		WatchLabel: func(ctx context.Context, key string, changed func(string)) {
@@ -178,7 +178,7 @@ const watchInterval = time.Second
 // The error matches [ErrNotHeld] if there is no leader, [ErrNoQuorum] if too few stores responded
 // or they disagree, as during a handover, and [ErrMismatch] on a configuration mismatch.
 func (l *Locker) Leader(ctx context.Context, key string) (string, error) {
-	holder, err := l.leader(ctx, key)
+	holder, err := l.leader(ctx, key, 0)
 	return display.LabelText(holder.Label), err
 }
 
@@ -209,7 +209,7 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, 
 	defer tick.Stop()
 	last, known, timeouts := "", false, 0
 	for !l.isClosed() {
-		holder, err := l.leader(withReadLimit(ctx, l.backend().readLimit(s, timeouts)), key)
+		holder, err := l.leader(ctx, key, l.backend().readLimit(s, timeouts))
 		if timeouts++; !isTimeout(err) {
 			timeouts = 0
 		}
@@ -234,16 +234,16 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, 
 	return l.backend().opError("watch", key, ErrClosed)
 }
 
-// leader returns the writer that holds key. Errors are those of Leader.
-func (l *Locker) leader(ctx context.Context, key string) (holder Holder, err error) {
+// leader returns the writer that holds key. Errors are those of Leader. limit is as in [inspection].
+func (l *Locker) leader(ctx context.Context, key string, limit time.Duration) (holder Holder, err error) {
 	err = l.onCurrentSet(ctx, func(b *backend) (err error) {
-		holder, err = b.leader(ctx, key)
+		holder, err = b.leader(ctx, key, limit)
 		return err
 	})
 	return holder, err
 }
 
-func (b *backend) leader(ctx context.Context, key string) (Holder, error) {
+func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (Holder, error) {
 	err := b.require(ctx)
 	if err == nil {
 		err = b.inspectable()
@@ -251,7 +251,7 @@ func (b *backend) leader(ctx context.Context, key string) (Holder, error) {
 	if err != nil {
 		return Holder{}, b.opError("inspect", key, err)
 	}
-	status, err := b.inspectHolders(ctx, key)
+	status, err := b.inspectHolders(ctx, key, inspection{limit: limit})
 	if err != nil {
 		return Holder{}, err
 	}
