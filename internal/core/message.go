@@ -162,9 +162,8 @@ type ServeRequest struct {
 type SetsResponse struct {
 	Responded bool
 	Sets      Fingerprints
-	// Retired reports that the store has a retirement record for the set that [SetChangeConfig.RetiredSet]
-	// names. A change writes that record when it has opened the new set. For a set that may be left
-	// over from the previous change, the record of another old store also counts.
+	// Retired is the answer to the store's [RetirementQuery]. A change writes retirement records when it has opened
+	// the new set. For the joint set of the previous change, the record of another old store also counts.
 	Retired bool
 }
 

@@ -138,18 +138,18 @@ func (s *survey) target(stage ChangeStage) Fingerprints {
 	return s.cfg.setsAt(stage)
 }
 
-// recognizeLeftovers assigns ChangeOld to the stores that missed only the last stage of the previous change.
+// recognizeLateStores assigns ChangeOld to the stores that missed only the last stage of the previous change.
 // They look foreign, because they serve that change's joint set together with our old set, but that joint
 // set is recorded as retired. If such stores form a quorum, the previous change is still in progress, and
 // they remain foreign.
-func (s *survey) recognizeLeftovers() {
+func (s *survey) recognizeLateStores() {
 	servesOldAndUnknown := s.at(changeForeign) & s.groups().old
-	leftovers := servesOldAndUnknown & s.retired
-	if s.cfg.Old.Met(leftovers) {
+	late := servesOldAndUnknown & s.retired
+	if s.cfg.Old.Met(late) {
 		return
 	}
 	for i := range s.cfg.Old.N() {
-		if leftovers.Has(i) {
+		if late.Has(i) {
 			s.stages[i] = ChangeOld
 		}
 	}

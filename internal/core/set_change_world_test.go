@@ -85,8 +85,8 @@ func (w *changeWorld) send(c *command, store int, r core.Request) core.Response 
 	s := &w.stores[store]
 	a := s.Apply(r, w.time())
 	if r.Verb == core.ReadSets {
-		retired, _, matters := c.cfg.RetiredSet(a.Sets)
-		a.Retired = matters && s.retired&retiredBit(retired) != 0
+		query, needed := c.cfg.RetirementQueryFor(a.Sets)
+		a.Retired = needed && s.retired&retiredBit(query.About) != 0
 		if c.kind == commandAbandon && (a.Sets.Has(from) || a.Sets.Has(joint)) {
 			a.Step.Quarantine = s.Record.Quarantine()
 		}

@@ -33,26 +33,26 @@ type Stores struct {
 	Stragglers *fanout.Stragglers
 }
 
-// values returns the values of a server, as a client of set sees them.
-func (s *Stores) values(server Server, set core.Fingerprint, bulkLimit time.Duration) replica.Store {
+// valuesAs returns the values of a server, as a client of set sees them.
+func (s *Stores) valuesAs(server Server, set core.Fingerprint, bulkLimit time.Duration) replica.Store {
 	r := s.Request
 	r.Set = set
 	return replica.NewStore(server, r, bulkLimit)
 }
 
-// inNewSet returns the values of a store as a client of the new set sees them, or nil unless the store
+// valuesInNewSet returns the values of a store as a client of the new set sees them, or nil unless the store
 // serves that set.
-func (s *Stores) inNewSet(ctx context.Context, store int) replica.Store {
+func (s *Stores) valuesInNewSet(ctx context.Context, store int) replica.Store {
 	server := s.Servers[store]
 	a, err := fanout.One(ctx, s.Request.Limit, server, func(ctx context.Context) (core.Response, error) { return server.ReadSets(ctx, s.Request) })
 	if err != nil || !a.Sets.Has(s.Change.To) {
 		return nil
 	}
-	return s.values(server, s.Change.To, 0)
+	return s.valuesAs(server, s.Change.To, 0)
 }
 
-// query returns the sets that a server serves, and whether it has the retirement record that matters for them.
-func (s *Stores) query(ctx context.Context, server Server) (core.Response, error) {
+// readOne returns the sets that a server serves, and whether it has the retirement record that matters for them.
+func (s *Stores) readOne(ctx context.Context, server Server) (core.Response, error) {
 	begin := time.Now()
 	a, err := server.ReadSets(ctx, s.Request)
 	a.Retired = err == nil && s.hasRetirementRecord(ctx, server, a.Sets, begin)
@@ -62,32 +62,32 @@ func (s *Stores) query(ctx context.Context, server Server) (core.Response, error
 // hasRetirementRecord reads [core.SetsResponse.Retired] for a server that serves sets, as the second part of a query
 // that started at begin. A record that cannot be read counts as missing.
 func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets core.Fingerprints, begin time.Time) bool {
-	retired, queryAs, matters := s.Change.RetiredSet(sets)
-	if !matters {
+	query, needed := s.Change.RetirementQueryFor(sets)
+	if !needed {
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
 	defer cancel()
-	found, _ := replica.IsRetired(ctx, s.values(server, queryAs, 0), retired)
+	found, _ := replica.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
 	return found
 }
 
-// isLeftover reports whether a store, which lacks the record itself, serves the old set together with
+// isRetiredElsewhere reports whether a store, which lacks the record itself, serves the old set together with
 // one that another old store records as retired. The store may have missed both the end of the previous
 // change and its record. The query started at begin.
-func (s *Stores) isLeftover(ctx context.Context, store int, sets core.Fingerprints, begin time.Time) bool {
-	retired, queryAs, matters := s.Change.RetiredSet(sets)
-	if !matters || queryAs != s.Change.From {
+func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fingerprints, begin time.Time) bool {
+	query, needed := s.Change.RetirementQueryFor(sets)
+	if !needed || query.AsClientOf != s.Change.From {
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
 	defer cancel()
 	findRecord := func(ctx context.Context, server Server) (bool, error) {
 		// A request for a value would bind an empty store to the set.
-		if a, err := server.ReadSets(ctx, s.Request); err != nil || !a.Sets.Has(queryAs) {
+		if a, err := server.ReadSets(ctx, s.Request); err != nil || !a.Sets.Has(query.AsClientOf) {
 			return false, err
 		}
-		return replica.IsRetired(ctx, s.values(server, queryAs, 0), retired)
+		return replica.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
 	}
 	found := func(replies []fanout.Reply[bool]) bool {
 		return slices.ContainsFunc(replies, func(r fanout.Reply[bool]) bool { return r.Err == nil && r.Value })
@@ -121,7 +121,7 @@ func (s Stores) read(ctx context.Context, stores core.Mask, enough func([]core.S
 		}
 		return all
 	}
-	replies := fanout.Until(ctx, s.Stragglers, s.Request.Limit, servers, s.query, func(r []fanout.Reply[core.Response]) bool {
+	replies := fanout.Until(ctx, s.Stragglers, s.Request.Limit, servers, s.readOne, func(r []fanout.Reply[core.Response]) bool {
 		return enough(responses(r))
 	})
 	return responses(replies)

@@ -32,13 +32,15 @@ func (t changeTransport) Send(ctx context.Context, store int, r core.Request) (r
 	begin := time.Now()
 	send := func() { reply = t.Transport.Send(ctx, store, r) }
 	if r.Verb == core.Raise {
-		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, 2*t.stores.Request.Limit, send, func() replica.Store { return t.stores.inNewSet(ctx, store) })
+		inNewSet := func() replica.Store { return t.stores.valuesInNewSet(ctx, store) }
+		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, 2*t.stores.Request.Limit, send, inNewSet)
 		return reply
 	}
 	send()
 	if r.Verb == core.ReadSets && reply.Err == nil {
 		sets := reply.Response.Sets
-		reply.Response.Retired = t.stores.hasRetirementRecord(ctx, t.stores.Servers[store], sets, begin) || t.stores.isLeftover(ctx, store, sets, begin)
+		reply.Response.Retired = t.stores.hasRetirementRecord(ctx, t.stores.Servers[store], sets, begin) ||
+			t.stores.isRetiredElsewhere(ctx, store, sets, begin)
 		if t.abandons {
 			return t.addQuarantine(ctx, store, r, reply)
 		}

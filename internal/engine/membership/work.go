@@ -33,7 +33,7 @@ func (c *change) perform(ctx context.Context, w work) (core.Mask, error) {
 	case core.WorkInit:
 		return c.initAdded(ctx, w), nil
 	case core.WorkCopy:
-		if err := c.replicas(w).Transfer(ctx, c.oldQuorum, c.newQuorum, c.new.Has); err != nil {
+		if err := c.valuesForCopy(w).Transfer(ctx, c.oldQuorum, c.newQuorum, c.new.Has); err != nil {
 			return 0, fmt.Errorf("the new set was not opened because copying the lock values failed (repeat this step): %w", err)
 		}
 		return w.stores, nil
@@ -65,10 +65,7 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	}
 	voting = succeeded(w.stores, added.Apply(ctx, nil, endQuarantines))
 
-	values := c.replicas(w)
-	values.WriteQuorum = func(context.Context) replica.Quorum { return c.oldQuorum }
-	values.EndQuarantines = func(context.Context) {} // the old stores do not accept the joint set yet
-	worker := replica.NewWorker(values)
+	worker := replica.NewWorker(c.valuesForInit(w))
 	defer worker.Close(ctx)
 	_ = worker.Restore(ctx) // locks do not depend on it, and clients resume it
 	return voting
@@ -96,7 +93,7 @@ func (c *change) retire(ctx context.Context, w work) {
 	}
 	write := func(ctx context.Context, s Server) (_ struct{}, err error) {
 		for range recordAttempts {
-			if err = replica.Retire(ctx, c.Stores.values(s, set, 0), retired); err == nil {
+			if err = replica.Retire(ctx, c.Stores.valuesAs(s, set, 0), retired); err == nil {
 				break
 			}
 		}
@@ -113,41 +110,59 @@ func (c *change) retire(ctx context.Context, w work) {
 	}
 }
 
-// replicas returns the joint set's values for a piece of work. Stores that did not respond to the
-// survey fail immediately, so that a hung server does not delay every request. The old stores
-// do not accept the joint set during WorkInit, so they are then addressed as the old set.
-func (c *change) replicas(w work) *replica.Set {
-	all := c.Replicas
-	set := &replica.Set{Quorum: all.Quorum, MaxTTL: all.MaxTTL, EndQuarantines: all.EndQuarantines, ReportLoss: all.ReportLoss}
-	set.CheckDurable = all.CheckDurable
-	set.WriteQuorum = func(ctx context.Context) replica.Quorum {
-		responses := c.Stores.read(ctx, w.usable, func([]core.SetsResponse) bool { return false })
-		return WriteQuorum(c.From, c.To, c.Joint.Set, responses)
+// valuesForInit returns the lock values for WorkInit. The old stores do not accept the joint set yet, so they are
+// addressed as the old set, and their quarantines are left to its clients. Only an old quorum can have
+// acknowledged a write.
+func (c *change) valuesForInit(w work) *replica.Set {
+	stores := slices.Clone(c.Replicas.Stores)
+	for i := range stores {
+		if stores[i] != nil && (c.old & w.usable).Has(i) {
+			stores[i] = c.Stores.valuesAs(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
+		}
 	}
-	for i, store := range all.Stores {
-		switch {
-		case store == nil: // it keeps no values
-		case !w.usable.Has(i):
-			store = &unresponsive{Store: store}
-		case w.kind == core.WorkInit && c.old.Has(i):
-			store = c.Stores.values(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
+	writeQuorum := func(context.Context) replica.Quorum { return c.oldQuorum }
+	return c.newValueSet(stores, w.usable, writeQuorum, func(context.Context) {})
+}
+
+// valuesForCopy returns the lock values for WorkCopy. A concurrent run may open the new set during the copy,
+// so the quorums that may have acknowledged a write are derived from a new reading each time.
+func (c *change) valuesForCopy(w work) *replica.Set {
+	writeQuorum := func(ctx context.Context) replica.Quorum {
+		awaitAll := func([]core.SetsResponse) bool { return false }
+		return WriteQuorum(c.From, c.To, c.Joint.Set, c.Stores.read(ctx, w.usable, awaitAll))
+	}
+	return c.newValueSet(c.Replicas.Stores, w.usable, writeQuorum, c.Replicas.EndQuarantines)
+}
+
+// newValueSet returns the joint set's lock values in the given stores, which are nil if they keep no values.
+func (c *change) newValueSet(
+	stores []replica.Store, usable core.Mask, writeQuorum func(context.Context) replica.Quorum, endQuarantines func(context.Context),
+) *replica.Set {
+	joint := c.Replicas
+	set := &replica.Set{
+		Quorum: joint.Quorum, MaxTTL: joint.MaxTTL, ReportLoss: joint.ReportLoss, CheckDurable: joint.CheckDurable,
+		WriteQuorum: writeQuorum, EndQuarantines: endQuarantines,
+	}
+	for i, store := range stores {
+		if store != nil && !usable.Has(i) {
+			store = &skippedOnce{Store: store}
 		}
 		set.Stores = append(set.Stores, store)
 	}
 	return set
 }
 
-// unresponsive wraps a store that is not usable. It fails the first call of Epoch, with which a copy
-// begins, so the store is skipped. If the other stores do not suffice, it is queried again, because
-// the copy must then wait for it.
-type unresponsive struct {
+// skippedOnce wraps a store that may hang, so that it does not delay a copy that can do without it. A copy begins
+// by calling Epoch on every store, and skips those that fail, so the first call fails immediately. If the other
+// stores do not suffice, the copy starts over. It must then wait for this store, so later calls reach it.
+type skippedOnce struct {
 	replica.Store
-	queried atomic.Bool
+	skipped atomic.Bool
 }
 
-func (u *unresponsive) Epoch(ctx context.Context) (replica.Epoch, error) {
-	if u.queried.Swap(true) {
-		return u.Store.Epoch(ctx)
+func (s *skippedOnce) Epoch(ctx context.Context) (replica.Epoch, error) {
+	if s.skipped.Swap(true) {
+		return s.Store.Epoch(ctx)
 	}
 	return replica.Epoch{}, errors.New("it did not respond when the stage was read")
 }
