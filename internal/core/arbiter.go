@@ -6,15 +6,17 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// QuorumAtOnce concurrently queries as many stores as a quorum needs, which takes one round trip
-// without contention. Under contention the votes may split, and the arbiter decides. The arbiter
-// is the first store, in the order that all clients share, that reports whether the key is free.
-// The client with the arbiter's vote queries the remaining stores, and so does the client that
-// lacks only that vote. All other clients release their votes. At most two clients continue, and
-// the remaining votes can complete a quorum for only one of them.
+// This file chooses a winner among concurrent attempts. With the order QuorumAtOnce, an attempt queries just enough
+// stores for a quorum, all at once. That takes one round trip, but the votes may split. For example, clients A and B both
+// query the first two of three stores. A gets the vote of the first store, and B that of the second. If both gave up,
+// neither would get the free lock.
 //
-// A nested set whose votes split leaves the decision to the outer set, because two arbiters could
-// each choose another client. It reports its [Share] instead of retrying.
+// The arbiter breaks the tie. It is the first store, in the order that all clients share, that reports whether the key is
+// free. The client with its vote (A) queries the remaining stores, and so does the client that lacks only that vote (B).
+// All other clients release their votes. The remaining votes can complete a quorum for only one of the two.
+//
+// A nested set, which is one member of an outer set, leaves a split to the outer set, because two arbiters could each
+// choose another client. It reports its [Share] instead of retrying.
 //
 // Stores that an attempt did not need are queried shortly afterwards; see [Quorum.backfill].
 

@@ -6,9 +6,10 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// A rejection does not prove that the lock is held. Its cause may be the queue entry of a client that has
-// crashed or given up, or the vote of another attempt that fails too. This file tells the Locker what the
-// responses to a failed acquisition show, so that it can repeat the acquisition or withhold ErrHeld.
+// A rejection does not prove that the lock is held. For example, two attempts may each get a part of the votes, reject
+// each other and both fail. Or the first waiter in a store's queue has crashed, and the store reserves the free lock for
+// it until its turn expires. This file tells the Locker what the responses to a failed acquisition show, so that it can
+// repeat the acquisition or withhold ErrHeld.
 
 // evidence summarizes the responses to all attempts of a lease.
 type evidence struct {

@@ -6,7 +6,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// A lease with a margin ends that long before its votes may expire, so that its holder has time to stop.
+// A holder that loses its lock needs time to stop working before another client gets it. A lease with a margin therefore
+// ends that long before its votes may expire. For example, with a TTL of 15 s and a margin of 3 s, a lease that cannot be
+// renewed is lost after about 12 s, and its votes block other clients for the remaining 3 s.
 
 // adoptMargin applies the configured margin to the validity that a round has just confirmed. Move does
 // not, because the validity may still be that of a shorter TTL.

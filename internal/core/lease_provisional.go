@@ -6,6 +6,11 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
+// A provisional lease has been acquired, but its holder cannot use it yet. For example, AcquireAll has the lock on its
+// first key, and waits a minute for the second. That minute must not count toward MaxHold or MinHold, and the first lease
+// must stay alive even if renewal is disabled. It needs no margin either, which is the time that a lease reserves for its
+// holder to stop working.
+
 // ExpectProvisional announces BeginProvisional before the first attempt, to which the margin then does not apply.
 func (l *Lease) ExpectProvisional() { l.provisional = true }
 
@@ -18,8 +23,7 @@ func (l *Lease) CheckMargin(now clock.Instant) {
 	l.settle(now)
 }
 
-// BeginProvisional is for a lease that has just been acquired, but whose holder is still waiting for
-// something else. It lifts MaxHold and MinHold, and renews the lease even if renewal is disabled.
+// BeginProvisional makes a lease that has just been acquired provisional.
 func (l *Lease) BeginProvisional() {
 	l.provisional, l.warned = true, false
 	l.maxHoldAt, l.minHoldAt = Never, -Never

@@ -7,10 +7,17 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// queueState is the state of a Lease that is waiting in the stores' queues. When it has the turn
-// in a quorum of stores, it requests their votes. One ticket in all queues keeps the order fair
-// even though the stores do not communicate; see [Quorum.skipsQueue] for the queues that it joins.
-// Notifications may be lost, so the lease also polls each store periodically.
+// This file makes a lease wait in the stores' queues, so that waiters get the lock in order instead of racing for it. The
+// stores do not communicate, so a waiter uses one ticket as its rank in all of them. For example, B and C wait with the
+// tickets 10 and 11. When the holder releases, each store gives B a turn: it notifies B, and briefly rejects everyone
+// else. Once B has the turn in a quorum of stores, it requests their votes. If B has crashed, its turn expires and C gets
+// the next one.
+//
+// Notifications may be lost, so a waiter also polls each store, which refreshes its queue entry. The waiter that is next
+// may send its request before its turn, and the store then delays it; such a request lingers (linger.go).
+
+// queueState is the state of a Lease that is waiting in the stores' queues; see [Quorum.skipsQueue] for those that it
+// joins.
 type queueState struct {
 	places        []queuePlace
 	failedTurns   uint8         // attempts that failed although it was our turn
@@ -26,7 +33,7 @@ type queueState struct {
 	roundTrip     time.Duration // smoothed
 	slowest       time.Duration // the longest round trip to any store
 	moveToBackAt  clock.Instant // when to move to the back of the queue (see checkFutile); Never while a quorum responds
-	ticketAhead   int64         // offset of tickets from the local clock, in microseconds
+	ticketAhead   int64         // ticket minus the local clock, in microseconds; tickets come from a store's clock
 }
 
 // queuePlace is the lease's position in one store's queue.

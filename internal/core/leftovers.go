@@ -2,6 +2,11 @@ package core
 
 import "time"
 
+// A leftover vote is one whose release the store has not acknowledged. For example, a release reaches two of three
+// stores, and times out at the third. The lock is free, but if one of the two then fails, the vote in the third blocks it
+// until the TTL has passed. This file describes such votes to the engine, which keeps retrying their release. The same
+// applies to a rollback, which is the release of a failed attempt.
+
 // Leftovers describes the votes of an ended lease whose release or rollback has not been acknowledged.
 // It does not refer to the lease, so the release can be repeated after the lease is done.
 type Leftovers struct {
@@ -15,7 +20,7 @@ type Leftovers struct {
 	Lost     bool          // the votes belong to an attempt that has lost to another owner
 	Grant    Grant         // set only for the rollback of an exclusive attempt
 
-	entomb bool
+	entomb bool // an Acquire may still arrive, so the release must leave a tombstone that rejects it
 	mode   Mode
 	owner  Owner
 	cfg    *Config

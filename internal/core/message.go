@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// This file defines the messages between a client and one store. For example, a client sends Acquire with a key, an owner
+// and a TTL. The store responds with Granted and a token, which is its vote, or with Contended and the time that the
+// other holder has left. The client renews the vote with Extend, and ends it with Release. Package model specifies the
+// effect of each request.
+
 // ID is the random part of an owner: 128 bits, drawn for each call of Acquire and the same at
 // every store.
 type ID [16]byte

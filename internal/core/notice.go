@@ -17,14 +17,14 @@ type Reason uint8
 
 // The reasons.
 const (
-	NotLost Reason = iota
-	LostExpired
-	LostTakenOver
-	LostQuorum
-	LostMaxHold
-	LostForced
-	LostClosed
-	LostHeartbeat
+	NotLost       Reason = iota
+	LostExpired          // no renewal succeeded in time
+	LostTakenOver        // a store has granted the key to another owner
+	LostQuorum           // too few votes are left
+	LostMaxHold          // MaxHold has elapsed
+	LostForced           // another owner has removed the votes with Force
+	LostClosed           // the Locker was closed
+	LostHeartbeat        // the holder has missed a heartbeat
 )
 
 // NoticeKind is the kind of a [Notice]. Comments name the fields that it sets.
@@ -32,22 +32,23 @@ type NoticeKind uint8
 
 // The notices.
 const (
-	NoticeAcquired     NoticeKind = iota
-	NoticeAttempt                 // an attempt failed, and another will follow
-	NoticeFailed                  // the Acquire failed: Failure, End, Recent
-	NoticeStillWaiting            // the Acquire has been waiting for a while: Failure
-	NoticeRenewed                 // a round succeeded
-	NoticeRenewFailed             // a round failed
-	NoticeExtended                // an explicit extension or backfill ended: Serial, OK (false if too few stores responded)
-	NoticeChanged                 // a change of mode ended: Serial, OK, Failure
-	NoticeExpiring
-	NoticeReleaseDelayed // the release is postponed until MinHold has elapsed
-	NoticeLost           // Reason
-	NoticeReleased       // every store has acknowledged the release or failed once: OK (true if a quorum acknowledged)
-	NoticeStartWatch     // the lock has been held long enough for a watch to pay off
+	NoticeAcquired       NoticeKind = iota
+	NoticeAttempt                   // an attempt failed, and another will follow
+	NoticeFailed                    // the Acquire failed: Failure, End, Recent
+	NoticeStillWaiting              // the Acquire has been waiting for a while: Failure
+	NoticeRenewed                   // a round succeeded
+	NoticeRenewFailed               // a round failed
+	NoticeExtended                  // an explicit extension or backfill ended: Serial, OK (false if too few stores responded)
+	NoticeChanged                   // a change of mode ended: Serial, OK, Failure
+	NoticeExpiring                  // the lease will end soon unless it is renewed
+	NoticeReleaseDelayed            // the release is postponed until MinHold has elapsed
+	NoticeLost                      // Reason
+	NoticeReleased                  // every store has acknowledged the release or failed once: OK (true if a quorum acknowledged)
+	NoticeStartWatch                // the lock has been held long enough for a watch to pay off
 )
 
-// Notice is an event for the lease's user.
+// Notice is how a [Lease], which calls nothing itself, tells its user about an event. For example, the response that
+// completes a quorum produces NoticeAcquired, on which the Locker lets Acquire return.
 type Notice struct {
 	Kind    NoticeKind
 	Failure Failure

@@ -1,8 +1,11 @@
 package core
 
-// This file decides which set a client should use during a membership change, from one reading of the sets
-// that the stores serve. A wrong choice of the old or the joint set only gets requests rejected. Using the new
-// set too early could give a lock two holders, so that choice needs proof that a [SetChange] has opened it.
+// This file decides which set of stores a client should use during a membership change: the old one, the new one, or the
+// joint set, which needs a quorum of both. The client reads which sets each store serves, that is, whose requests it
+// accepts. For example, if a quorum of each set serves only the joint set, the client belongs there.
+//
+// A wrong choice of the old or the joint set only gets requests rejected. Using the new set too early could give a lock
+// two holders, so that choice needs proof that a [SetChange] has opened the new set to clients.
 
 // Position is the place of a client or a lease in a membership change.
 type Position uint8

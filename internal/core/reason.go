@@ -2,10 +2,14 @@ package core
 
 import "github.com/quorumlock/quorum/clock"
 
-// This file decides whether an acquisition that has no quorum reports contention (FailureHeld, which becomes
-// ErrHeld) or an outage (FailureNoQuorum, which becomes ErrNoQuorum). In the table, a store is usable if it
-// granted a vote, would grant one if the key were free, or has not been queried; see [Quorum.mayGrant]. A turn
-// is the attempt of a queued waiter on a free lock. Within each group, the first matching row applies.
+// This file decides whether an acquisition that has no quorum reports contention (FailureHeld, which becomes ErrHeld) or
+// an outage (FailureNoQuorum, which becomes ErrNoQuorum). Callers react differently to the two, and the responses are
+// often mixed. For example, if two of three stores report a holder and one is down, that is contention. If one reports a
+// holder and two are down, it is an outage, because even a free lock could not be acquired.
+//
+// In the table, a store is usable if it granted a vote, would grant one if the key were free, or has not been queried;
+// see [Quorum.mayGrant]. A turn is the attempt of a queued waiter on a free lock, and an attempt lingers if it waits in
+// the stores for that turn. Within each group, the first matching row applies.
 //
 //	Situation                                                                Result
 //

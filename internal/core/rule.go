@@ -29,9 +29,9 @@ func (s Mask) Len() int { return bits.OnesCount32(uint32(s)) }
 // panic, block or change its result while a lock is held.
 type Rule struct {
 	n      int
-	met    []uint64
-	need   int
-	counts bool
+	met    []uint64 // a bit for each Mask, set if it is a quorum
+	need   int      // see Need
+	counts bool     // see Counts
 }
 
 // Tabulate returns the Rule that met defines for n members.

@@ -1,8 +1,9 @@
 package core
 
-// Scratch is memory that a state machine needs only during an event or while calls are in flight.
-// A driver with many leases lends it to each lease for the duration of an event, which keeps held
-// leases small while they are idle.
+// Scratch is memory that a state machine needs only during an event or while calls are in flight. A process may hold
+// 100,000 leases, of which only a few hundred are being renewed at a time. Its driver therefore lends a Scratch to a
+// lease for each event. The lease takes an inFlight for each store from it, and gives those back once it has no call in
+// flight or scheduled.
 type Scratch struct {
 	calls   []Call
 	notices []Notice

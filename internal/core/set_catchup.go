@@ -2,11 +2,16 @@ package core
 
 import "slices"
 
-// This file decides how a client updates a store that has missed a membership change. Such a store still
-// serves an earlier set when it returns, so it rejects current clients. Its own response does not show
-// whether it is behind the client, ahead of it, or part of an unrelated deployment. The client therefore
-// updates it only on evidence from the other stores: their behind flags, their retirement records, or a
-// quorum that serves the joint set. Package recovery sends the requests.
+// This file decides how a client updates a store that has missed a membership change. For example, c is down while {a, b,
+// c} becomes {a, b, c, d, e}. When it returns, it still serves the old set, so it rejects current clients. Its own
+// response does not show whether it is behind the client, ahead of it, or part of an unrelated deployment. The client
+// therefore updates it only on evidence from the other stores:
+//
+//   - their behind flags, which a change sets if it has skipped a store;
+//   - their retirement records, which name the sets that are out of use;
+//   - or a quorum that serves the joint set, which clients use between the old and the new one.
+//
+// Package recovery sends the requests.
 
 // CatchUp returns an update for each store. It is zero if the store needs none, or if none is known to be safe.
 //

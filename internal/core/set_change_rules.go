@@ -1,7 +1,9 @@
 package core
 
-// This file states why a [SetChange] is safe. Each rule names the functions that implement it and the
-// injected bugs that omit it. TestEachChangeRuleHasAnEffect has a case for each of those that no other test detects.
+// This file states why a [SetChange] is safe. It replaces an old set of stores with a new one, such as {a, b, c} with {c,
+// d, e}, whose quorums {a, b} and {d, e} could grant the same lock. A store serves a set if it accepts its clients, and
+// the new set is open once stores serve it. Each rule names the functions that implement it and the injected bugs that
+// omit it. TestEachChangeRuleHasAnEffect has a case for each of those that no other test detects.
 //
 // A run of the change repeatedly surveys which sets the stores serve, and then updates some of them. An
 // update applies only if the store still serves the sets that the survey showed. However, a survey is not

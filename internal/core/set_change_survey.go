@@ -2,9 +2,11 @@ package core
 
 import "github.com/quorumlock/quorum/clock"
 
-// This file interprets one survey, in which a run asks every store which sets it serves. It maps each response to
-// a stage, and decides what to do about foreign stores, whose sets do not belong to this change. Decisions that
-// need earlier surveys are in set_change_plan.go.
+// This file interprets one survey, in which a membership change asks every store which sets it serves (accepts requests
+// from). Stores record no stage, so it is derived from those sets. For example, a store that serves the old set and the
+// joint set, which combines old and new, is at ChangeJoining. A store whose sets do not belong to this change is foreign.
+// The behind flag records that some other store has missed a change. Decisions that need earlier surveys are in
+// set_change_plan.go.
 
 // survey is one reading of the sets that the stores serve. Conclusions that need no history are its methods.
 type survey struct {

@@ -1,13 +1,15 @@
 package core
 
-// This file decides how a sharded store, such as a Redis Cluster, applies a [ServeRequest], which is a
-// compare-and-swap of the store's fingerprints. Each shard has its own fingerprints, so the update is not
-// atomic. The store reports the sets of its first shard and updates that shard last. Other shards diverge if
-// they lose their data, or if an update is interrupted and a different one follows.
+// This file decides how a sharded store, such as a Redis Cluster, applies a [ServeRequest]: a compare-and-swap of the
+// sets whose clients it accepts. Each shard records its own sets, so the update is not atomic. The store reports the sets
+// of its first shard and updates that shard last. For example, a membership change crashes after it has updated only the
+// second shard, and is then abandoned. The next request matches the first shard but not the second, which has diverged.
+// Shards also diverge if they lose their data.
 //
-// In general, a diverged shard is overwritten only if that admits no client that it now rejects, or if a
-// quarantine or a new wait for the store follows. "The wait" is the MaxTTL for which a store must have
-// rejected the old set before the new set is opened (rule 2 in set_change_rules.go).
+// In general, a diverged shard is overwritten only if that admits no client that it now rejects, or if a quarantine or a
+// new wait for the store follows. "The wait" is the MaxTTL for which a store must have rejected the old set before the
+// new set is opened. A stamp is a nonce among the sets that shows that this wait was not interrupted, and a commit is a
+// flag in it that rules out abandoning the change. The numbered rules are in set_change_rules.go.
 
 // ShardAction is what a sharded store does with a shard that has rejected a [ServeRequest].
 type ShardAction uint8

@@ -6,9 +6,12 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// timeouts adapts the timeout of a lease's calls, so that it works on stores that need more than CallLimit.
-// Validity is counted from the start of an attempt or round (I7), so a longer timeout does not affect safety.
-// [Quorum.callLimit] selects the timeout that applies to a call. Only the methods of timeouts modify its fields.
+// This file adapts the timeout of a lease's calls, so that it works on stores that need more than CallLimit. For example,
+// with a CallLimit of 1 s and stores that respond after 1.5 s, every attempt would time out. A waiting lease therefore
+// doubles its timeout, and a held lease does so after each failed round of renewals. This does not affect safety, because
+// validity counts from before a request was sent. I1 and I2 are invariants in the package comment.
+
+// timeouts holds the adaptations of one lease, from which [Quorum.callLimit] selects. Only its methods modify its fields.
 // To keep a held lease small, an acquisition holds its own [lag], and a promotion the result of promotionLimit.
 type timeouts struct {
 	acquireDoublings uint8 // how often CallLimit is doubled for an acquisition

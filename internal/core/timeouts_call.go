@@ -6,7 +6,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// This file selects which of the [timeouts] applies to a call.
+// This file selects the timeout of each call. It is normally CallLimit, but grows on slow stores (timeouts.go) and
+// shrinks when time is short. For example, a request for a vote gets only 300 ms if its attempt ends then. A store that
+// took 1.5 s to grant a vote despite a CallLimit of 1 s gets 3 s for the release.
 
 // callLimit returns the timeout of a call that is about to be sent to store i.
 func (q *Quorum) callLimit(now clock.Instant, i int, verb Verb, kind Kind) time.Duration {

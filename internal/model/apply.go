@@ -7,6 +7,15 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file specifies how a store executes a request. Requests can be delayed, duplicated and reordered, and none of that
+// may give a key two holders. For example, attempt 1 of an owner times out, and attempt 2 is granted a vote with the
+// key's next token. If the Acquire or the Release of attempt 1 arrives afterwards, it is rejected and the vote stays. A
+// duplicate of attempt 2 only extends that vote.
+//
+// The counter is the highest token that the store has granted for a key, and a floor is the lowest token that a request
+// accepts. The step and the base are the store's lower bounds for new tokens (record.go). A tombstone rejects the
+// requests of an attempt that has been released.
+
 // Apply executes one request, updating rec and state, and returns the response. It implements every
 // verb of the protocol. state may be nil if [OfRecord] is true for the verb.
 //

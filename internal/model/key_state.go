@@ -7,6 +7,12 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file maintains the state of one key: its votes, its waiters, its counter of tokens, and its tombstones, which
+// reject late requests of released attempts. The model has no timers, so each request first calls settle to drop what has
+// expired. For example, a holder crashes, and the next Acquire after its TTL removes its vote. The counter outlives the
+// vote, so that the next token is higher. It is dropped only once the record's step, where a key without a counter
+// starts, has passed it.
+
 func byVoter(v Vote, id core.ID) int          { return v.Owner.ID.Compare(id) }
 func byTombstone(t Tombstone, id core.ID) int { return t.ID.Compare(id) }
 func byForced(f Forced, id core.ID) int       { return f.ID.Compare(id) }

@@ -7,6 +7,11 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file specifies a key's queue, which serves waiters in order. Without it, a client that retries quickly could
+// starve the others. For example, B and C wait while A holds the key. A's release gives B a turn, which reserves the key
+// for B, and notifies it. If B does not request its vote within its Claim, a later request removes its entry and gives C
+// the turn. Consecutive readers at the front get their turns together.
+
 // Entry is a waiter in a key's queue. During its turn, only this waiter can be granted a vote, but
 // a turn is not itself a vote. Because a queue can only cause rejections, a bug in it cannot
 // violate mutual exclusion or token order.

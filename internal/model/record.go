@@ -8,6 +8,16 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file specifies a store's record: whether it votes, which sets of stores it serves, and where its tokens start.
+//
+// Tokens must keep increasing, but a store cannot keep a counter for every key forever. It keeps one high-water mark
+// instead, the step, which advances about every five minutes. For example, a key whose counter lies in step 100 is no
+// longer used. Once the store is at step 101, the counter may be dropped, because a key without one starts at the first
+// token of the current step.
+//
+// A store that may have lost data is in quarantine, and issues no new tokens. After MaxTTL, a client raises it: it sets
+// the base, the store's lower bound for new tokens, above the tokens of the other stores.
+
 // NewRecord returns the record of a newly created store. It cannot have lost data, so it votes
 // immediately.
 func NewRecord(member, run string, now Time) Record {
