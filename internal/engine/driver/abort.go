@@ -8,8 +8,9 @@ import (
 
 type abortKey struct{}
 
-// Abortable returns a context whose end also cancels the calls that [Forward] makes for it. They
-// otherwise continue until their timeouts, which a background request must not do after a shutdown.
+// Abortable returns a context whose end also cancels the calls that [Forward] makes to the members of a nested set. They
+// otherwise continue until their timeouts, so that the retry of a release, for example, would outlive a shutdown. This is
+// a context value because the request reaches Forward through the public Store interface and any wrappers.
 func Abortable(ctx context.Context) context.Context { return context.WithValue(ctx, abortKey{}, ctx) }
 
 // abortableTransport cancels its blocking calls when abort is done.

@@ -10,6 +10,11 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file connects a state machine, which performs no I/O, to stores and timers. For example, a store's response
+// arrives on some goroutine. That goroutine locks the driver, passes the response to the machine, lets the machine's
+// owner react, and schedules the next wakeup. It then unlocks the driver and sends the requests that the machine has
+// produced. step is that sequence. Stores and user code are never called under the lock, because they may block.
+
 // Transport carries requests to stores.
 type Transport interface {
 	// Send sends a request and waits for the response.

@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file runs a driver's work on a worker goroutine. Handing each call to another goroutine would be slow, so a worker
+// continues with a call that its own job has caused. For example, it wakes a lease whose renewal is due, which produces
+// three requests. Two go to other workers. It sends the third itself, and delivers the response.
+
 // job is a unit of work: making a call, delivering a response or waking a machine.
 type job struct {
 	d       *Driver

@@ -10,9 +10,9 @@ import (
 // ErrAborted means that the channel passed to [Limiter.Enter] was closed.
 var ErrAborted = errors.New("aborted while waiting for a slot")
 
-// Limiter bounds a Locker's concurrent acquisitions or releases and queues the rest in FIFO order.
-// Without it, overload would make calls time out and be retried until none succeeded. A queued
-// acquisition has sent nothing, so its call timeouts have not started.
+// Limiter bounds a Locker's concurrent acquisitions or releases and queues the rest in FIFO order. If 10,000 goroutines
+// sent their requests together, most calls would time out and be retried, until none succeeded. A queued acquisition has
+// sent nothing, so its call timeouts have not started.
 //
 // An acquisition holds a slot only for its first attempt. Retries are rare, because only one local
 // waiter per key queries the stores, with backoff.

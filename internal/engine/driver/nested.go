@@ -7,6 +7,11 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file lets a set of stores act as one member of an outer set. For example, the outer set has three regions with
+// three stores each. Forward turns the outer Acquire for a region into an attempt on its stores, and reports one vote if
+// two of them grant theirs. The nested set keeps no state between requests: the outer lease decides when to retry, renew
+// and release.
+
 // NestedResult is the outcome of a request that a set of stores handled as a single store.
 type NestedResult struct {
 	Granted      bool         // Acquire, Extend: a quorum of the members has the vote
@@ -31,8 +36,9 @@ type nestedCall struct {
 
 type poolKey struct{}
 
-// sharePool passes the pool on to [Forward], so that a shutdown also ends the calls within nested sets.
-// Those calls come in bursts, so they do not use the pool's workers, which would stay idle afterwards.
+// sharePool passes the pool on to [Forward], so that a shutdown also ends the calls within nested sets. Only a context
+// gets there through the public Store interface. Those calls come in bursts, so they do not use the pool's workers, which
+// would stay idle afterwards.
 func (c *Config) sharePool(ctx context.Context) context.Context {
 	if !c.Composite {
 		return ctx

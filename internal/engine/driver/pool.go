@@ -11,8 +11,9 @@ import (
 // idleTimeout is how long a worker waits for another job before it ends.
 const idleTimeout = time.Second
 
-// Pool runs a Locker's jobs on reusable goroutines, which avoids regrowing their stacks. Jobs
-// never queue: if all workers are busy, a new one starts, so a hung store delays no other job.
+// Pool runs a Locker's jobs, such as calls to stores, on reusable goroutines. A new goroutine for each call would have to
+// grow its stack each time. Jobs never queue: if all workers are busy, a new one starts. A hung store may thus occupy a
+// hundred workers without delaying another job, and they end a second after their calls have returned.
 type Pool struct {
 	mu     sync.Mutex
 	limits map[*alarm.Alarm]struct{} // of the workers, and of the calls within nested sets

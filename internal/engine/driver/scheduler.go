@@ -13,9 +13,10 @@ import (
 // number of leases. Wakeups run on the pool, so an observer that blocks one machine delays no
 // other.
 //
-// It also limits concurrent renewals. After a pause of the process or its stores, thousands may be
-// due together, and their calls would queue, time out and be retried without progress. At the
-// limit, the leases closest to expiry go first.
+// It also limits concurrent renewals. For example, a process with 10,000 leases is paused for five seconds, and all of
+// them become due. Sent together, their calls would queue, time out and be retried without progress. A renewal therefore
+// needs one of maxRenewals slots, and the leases closest to expiry get them first. A lease that waits for a slot is still
+// woken for its other, urgent deadlines, such as its expiry.
 type Scheduler struct {
 	clock clock.Clock
 	pool  *Pool

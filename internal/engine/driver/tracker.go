@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// Tracker is the set of leases that are held or still sending requests, so that a shutdown can find
-// them and wait for them. Each item stores its own position, which takes less memory than a map.
+// Tracker is the set of leases that are held or still sending requests, so that a shutdown can find them and wait for
+// them. A function that closes the Locker while it holds a lock would wait for itself, so its lease is made exempt. Each
+// item stores its own position, which takes less memory than a map.
 type Tracker[T any] struct {
 	Closing chan struct{} // closed by Close
 	Drained chan struct{} // closed when Close was called and no item is left

@@ -1,6 +1,9 @@
-// Package election elects a leader by means of locks. The leader holds the lock on the election's
-// key. A preferred candidate that is waiting also holds KEY#preferred, and other leaders step down
-// when they see that lock.
+// Package election elects a leader by means of locks. The leader holds the lock on the election's key, and the other
+// candidates wait for it. A term lasts as long as that hold.
+//
+// A preferred candidate cannot take the lock from a working leader, so it asks the leader to step down. For example, a
+// standby leads while the primary restarts. The primary then waits for KEY, and announces itself by holding
+// KEY#preferred. The standby sees that lock, ends its term and releases KEY. That is called a handover.
 package election
 
 import (

@@ -7,11 +7,12 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
-// A leader that steps down for a candidate that crashes leaves the election without a leader for a TTL.
-// A preferred candidate therefore announces itself only after a probation. It cannot know about its
-// earlier crashes, so the other candidates demand more evidence once a handover has failed.
+// This file decides when a leader steps down for a preferred candidate. Such a candidate announces itself by holding the
+// lock KEY#preferred, and the owner of that lock identifies the announcement.
 //
-// An announcement is one acquisition of KEY#preferred, and is identified by its owner.
+// Stepping down has a risk. For example, the preferred candidate crashes ten seconds after each start, and each time
+// leaves the election without a leader for a TTL. It therefore announces itself only after a probation. It cannot know
+// about its earlier crashes, so a candidate that has seen a handover fail waits much longer before it steps down again.
 
 const (
 	probation     = 4 * time.Second // how long a preferred candidate waits before it announces itself

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Stragglers tracks the calls that continue after their operation has returned, so that a shutdown
-// can end them. The zero value is ready to use.
+// Stragglers tracks the calls that continue after their operation has returned, so that a shutdown can end them. For
+// example, a lookup returns once two of three stores have responded. The third call keeps running, because canceling it
+// could cost that store its connection, but it must not outlive the Locker. The zero value is ready to use.
 type Stragglers struct {
 	mu     sync.Mutex
 	closed bool

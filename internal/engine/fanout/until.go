@@ -7,6 +7,9 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file has the variants of [All] for callers that do not need every store. For example, two of three stores respond
+// within a millisecond and already decide the result. If the third hangs, All would wait for the whole timeout.
+
 // Until is like [All], but does not wait for the slowest stores. Once enough returns true for the
 // replies so far, it waits a tenth of limit for the rest. Missing replies have [ErrPending].
 //

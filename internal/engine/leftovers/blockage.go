@@ -7,6 +7,14 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file decides whether a Locker has been rejected by its own leftover votes: those whose release a store has not
+// acknowledged. For example, store c is down, and a release times out at b. The Locker's next attempt gets the vote of a,
+// but b reports a holder. That looks like contention, although nobody holds the lock and repeating the release would free
+// it. A rejection does not name the owner, so this is inferred from the releases that are pending in the rejecting
+// stores. A [Blockage] is the result for a single attempt, and an [Obstruction] for a waiter.
+//
+// A release is orphaned if no caller waits for it any longer. A rollback is the release of a failed attempt.
+
 // Blockage describes a rejection that the Locker's own votes may have caused.
 type Blockage struct {
 	Own    core.Mask // the rejecting stores that may have had such a vote; empty if the rejection has another cause
@@ -99,8 +107,8 @@ func (g *Registry) Obstruction(now clock.Instant, l Rejected, counter Counters) 
 	return b.obstruction(now, l.Quorum, failed)
 }
 
-// onlyOutvoted returns the stores in which every pending release of key follows a defeat. Such votes can
-// reject an attempt, but block a waiter only after a further fault. It takes mu.
+// onlyOutvoted returns the stores in which every pending release of key belongs to an attempt that another owner has
+// beaten there. Such votes can reject an attempt, but block a waiter only after a further fault. It takes mu.
 func (g *Registry) onlyOutvoted(key string) (stores core.Mask) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,5 +1,6 @@
-// Package leftovers tracks and removes the votes that a client no longer uses: those of a release or
-// a rollback that a store has not acknowledged.
+// Package leftovers tracks and removes the votes that a client no longer uses: those of a release or a rollback that a
+// store has not acknowledged. For example, two of three stores are unreachable when a lock is released. Once they are
+// back, their votes would block the lock for the rest of its TTL.
 //
 // A lease reports its release to a [Registry], and retries it until ReleaseLimit. The Registry then
 // takes over until the votes have expired. A store rejects other attempts on the key in the meantime,

@@ -7,8 +7,9 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// This file keeps the releases that are not retried in the background, so that an attempt still
-// recognizes their votes.
+// This file keeps the unacknowledged releases that are not retried in the background. For example, a release has reached
+// two of three stores, so the lock is free and the vote in the third does no harm. If one of the two then fails, that
+// vote rejects the Locker's next attempt. The attempt must recognize it as its own, to have it removed.
 
 const (
 	maxRemembered = 10_000

@@ -9,9 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/driver"
 )
 
-// This file repeats the releases that have failed. The backoff belongs to the store and not to a
-// release, so a store that is down gets about one request a second however many votes it has. Each
-// success allows one more concurrent request.
+// This file repeats the releases that have failed, because their votes may block a lock until they expire. The backoff
+// belongs to the store and not to a release. For example, a store that is down with 10,000 such votes gets about one
+// request a second. Once it is back, each success allows one more concurrent request. Hurry bypasses the backoff for a
+// key that an attempt needs now.
 
 const (
 	maxQueued   = 200_000 // per store; further votes are left to expire

@@ -8,10 +8,13 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
-// This file decides when a running client reads the stage of a change: periodically, soon after a store has
-// rejected its set, and on request. Readings never overlap, so an older one cannot undo a newer one. [core.Locate]
-// decides where each reading puts the client. The Follower stops when the change is complete, or when the
-// program closes the stores that it needs.
+// This file decides when a running client reads the stage of a membership change, so that it moves to the set that the
+// stores accept. It reads periodically, on request, and soon after a store has rejected its set. For example, the stores
+// stop accepting the old set between two periodic readings. The next renewal is rejected, which triggers a reading, and
+// the client moves before its leases expire.
+//
+// Readings never overlap, so an older one cannot undo a newer one. [core.Locate] decides where each puts the client. The
+// Follower stops when the change is complete, or when the program closes the stores that it needs.
 
 // Client is the part of a Locker that a [Follower] controls. Its methods are not called concurrently.
 type Client interface {

@@ -11,9 +11,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/topology"
 )
 
-// This file relates the three sets of a change to each other. Each set numbers its members differently, so the
-// functions here express the old and the new set in the numbering of the joint set, which contains both, and
-// map members from one set to another. Stores are matched by name.
+// This file relates the three sets of a membership change to each other: the old one, the new one, and the joint set,
+// which contains both. Each numbers its members differently. For example, if {a, b, c} becomes {c, d, e}, store c is
+// member 2 of the old set and member 0 of the new one. The functions here match stores by name, and express both sets in
+// the numbering of the joint set.
 
 // WriteQuorum returns the quorums of joint that may have acknowledged a value: those of the old
 // set, and those of the new set if it may have been opened. responses has the sets that each store

@@ -10,10 +10,17 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
-// This file reads the state of a change from the stores: the sets that each serves, and its retirement records. It
-// decides which stores to query and when enough have responded, so that a hung or missing store delays a client
-// as little as possible. A record is requested only from a store that is known to serve the request's set,
-// because the request would bind an empty store to that set.
+// This file finds out how far a membership change has come. Each store reports the sets that it serves, that is, whose
+// requests it accepts. A set is identified by a fingerprint, and a change has three: From for the old set, To for the new
+// one, and Joint for the set in between, which needs a quorum of both.
+//
+// The sets alone can mislead. For example, {a, b, c} is replaced by {d, e, f}. The old stores do not respond, and the new
+// ones serve only the new set. The change may be complete. But an empty store adopts the set of its first request, so a
+// client may also have used them too early. A change therefore writes a retirement record once it has opened the new set,
+// which says that the old one is out of use. Reading a record is itself a request, so it is sent only on behalf of a set
+// that the store already serves.
+//
+// A reading ends as soon as the responses decide the stage, so that a hung store delays a client as little as possible.
 
 // Server is the part of a store that this package calls directly. Its calls may block, even after
 // their context is done.
@@ -27,13 +34,13 @@ type Stores struct {
 	Servers []Server
 	Request core.Request         // the MaxTTL and Limit of every request
 	Change  core.SetChangeConfig // the rules and fingerprints of the old, the joint and the new set
-	// OtherJoint is a second fingerprint that the joint set may have, or 0. It omits or includes the
-	// shorter MaxTTL, and a change keeps the fingerprint with which it began.
+	// OtherJoint is the other form of Change.Joint, or 0. If the two sets differ in MaxTTL, the joint fingerprint has
+	// one form that covers the shorter MaxTTL and one that omits it. A change keeps the form with which it began.
 	OtherJoint core.Fingerprint
 	Stragglers *fanout.Stragglers
 }
 
-// valuesAs returns the values of a server, as a client of set sees them.
+// valuesAs returns access to the lock values of a server, which include its retirement records, for a client of set.
 func (s *Stores) valuesAs(server Server, set core.Fingerprint, bulkLimit time.Duration) replica.Store {
 	r := s.Request
 	r.Set = set
@@ -51,7 +58,7 @@ func (s *Stores) valuesInNewSet(ctx context.Context, store int) replica.Store {
 	return s.valuesAs(server, s.Change.To, 0)
 }
 
-// readOne returns the sets that a server serves, and whether it has the retirement record that matters for them.
+// readOne returns the sets that a server serves, and the answer to its [core.RetirementQuery].
 func (s *Stores) readOne(ctx context.Context, server Server) (core.Response, error) {
 	begin := time.Now()
 	a, err := server.ReadSets(ctx, s.Request)
@@ -59,8 +66,8 @@ func (s *Stores) readOne(ctx context.Context, server Server) (core.Response, err
 	return a, err
 }
 
-// hasRetirementRecord reads [core.SetsResponse.Retired] for a server that serves sets, as the second part of a query
-// that started at begin. A record that cannot be read counts as missing.
+// hasRetirementRecord answers the [core.RetirementQuery] for a server that has just reported sets, in a reading that
+// started at begin. A record that cannot be read counts as missing.
 func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets core.Fingerprints, begin time.Time) bool {
 	query, needed := s.Change.RetirementQueryFor(sets)
 	if !needed {
@@ -72,9 +79,9 @@ func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets co
 	return found
 }
 
-// isRetiredElsewhere reports whether a store, which lacks the record itself, serves the old set together with
-// one that another old store records as retired. The store may have missed both the end of the previous
-// change and its record. The query started at begin.
+// isRetiredElsewhere is like hasRetirementRecord, but asks the other stores of the old set. A store that was down at the
+// end of the previous change still serves that change's joint set together with our old set, and lacks the record that
+// would explain this.
 func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fingerprints, begin time.Time) bool {
 	query, needed := s.Change.RetirementQueryFor(sets)
 	if !needed || query.AsClientOf != s.Change.From {
@@ -95,8 +102,8 @@ func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fi
 	return found(fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, s.Change.OldStores.Without(store)), findRecord, found))
 }
 
-// recordDeadline returns when to stop looking for a retirement record, so that a query that started at begin
-// can still report the sets within its timeout.
+// recordDeadline returns when to stop looking for a retirement record. The last tenth of the timeout is reserved, so that
+// a reading that started at begin can still report the sets.
 func (s *Stores) recordDeadline(begin time.Time) time.Time {
 	return begin.Add(s.Request.Limit * 9 / 10)
 }
@@ -133,8 +140,8 @@ type Reading struct {
 	Joint core.Fingerprint // the fingerprint of the joint set
 }
 
-// locate evaluates the responses for a client at a position. Of the joint set's two fingerprints, it uses the
-// one that more stores serve.
+// locate decides where a client that is at a position belongs. Of the two forms of the joint fingerprint, it uses the one
+// that more stores serve.
 func (s *Stores) locate(at core.Position, responses []core.SetsResponse) Reading {
 	sets := s.Change
 	if s.OtherJoint != 0 && serving(responses, s.OtherJoint).Len() > serving(responses, sets.Joint).Len() {

@@ -10,13 +10,13 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
-// This file extends the requests of a [core.SetChange] with those that involve lock values, which the state machine
-// does not know. It also reads quarantines for an abandon, which must know which stores may have lost data. To the
-// machine, each group of requests is one call with one response.
+// This file adds the requests that a membership change needs but its state machine, [core.SetChange], does not know. For
+// example, the machine surveys which sets a store serves. The transport then also reads the store's retirement record, a
+// lock value that says that a set is out of use, and returns both as one response. If the change is being abandoned, it
+// also reads the store's quarantine, because data loss may have erased the signs of progress.
 
-// changeTransport adds the retirement records to a survey, and the quarantines to the survey of an
-// abandon. Raising a store's high-water mark normally marks its values as incomplete, as after data loss,
-// so the transport also keeps them marked as complete.
+// changeTransport also wraps each Raise, which lifts a store's tokens. A raise normally follows data loss, and so marks
+// the store's values as incomplete. A change loses no data, so the transport keeps them marked as complete.
 type changeTransport struct {
 	driver.Transport
 	stores   *Stores

@@ -13,17 +13,23 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
-// This file performs the work that a [core.SetChange] hands to its caller: it prepares the added stores, copies the
-// lock values, readmits outdated stores and writes the retirement records. Only a failed copy can stop the change,
-// because the new set would lack values. The run retries after the first failure, and stops after the second.
-// For the rest, the state machine learns which stores succeeded, or continues without the result.
+// This file performs the steps of a membership change that its state machine, [core.SetChange], leaves to the caller. For
+// example, when {a, b, c} becomes {c, d, e}:
+//
+//   - WorkInit: d and e are empty, so they are in quarantine as if they had lost data. They are allowed to vote, and
+//     receive the lock values, because clients of the joint set need a quorum of both sets.
+//   - WorkCopy: once clients of the old set can no longer write, the values are copied again, to a quorum of the new set.
+//   - WorkReadmit: if c missed the change until the new set was open, it joins through a new quarantine.
+//   - WorkRetire: the stores record that the old and the joint set are out of use.
+//
+// Only a failed copy can stop the change, because the new set would lack values.
 
 // work is one piece of [core.ChangeWork].
 type work struct {
 	kind      core.ChangeWork
 	stores    core.Mask           // the stores that it concerns
-	usable    core.Mask           // the stores that it may wait for
-	responses []core.SetsResponse // from the last survey
+	usable    core.Mask           // the stores that responded to the last survey and can be updated; the others may hang
+	responses []core.SetsResponse // the sets that each store served in that survey
 }
 
 // perform does the work and returns the stores for which it succeeded. An error means that the
@@ -48,11 +54,10 @@ func (c *change) perform(ctx context.Context, w work) (core.Mask, error) {
 // and returns the stores that vote. It also copies the lock values to them from an old quorum, because
 // joint clients need a quorum of the new set to have the values too.
 //
-// An added store may be in quarantine because it lost votes. If an old quorum still serves the old set
-// after the quarantine began, the new set is not open yet, so those votes belong to joint clients. The old
-// stores protect their locks, and the votes expire before the opening, which waits until an old quorum has
-// rejected the old set for MaxTTL. initAdded therefore reads the quarantines, then checks the old set, and
-// ends only the quarantines that it read.
+// An added store may also be in quarantine because it has lost votes, and ending that early is safe only before the new
+// set is open. Those votes then belong to joint clients, whose locks the old stores still protect. They expire before the
+// opening, which waits until an old quorum has rejected the old set for MaxTTL. initAdded therefore reads the
+// quarantines, then checks that an old quorum still serves the old set, and ends only the quarantines that it read.
 func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	added := *c.Recovery
 	added.Stores = pick(c.Recovery.Stores, w.stores)

@@ -1,4 +1,6 @@
-// Package multilock acquires the locks on many keys without deadlock and in few round trips.
+// Package multilock acquires the locks on many keys without deadlock and in few round trips. Taking sorted keys one by
+// one avoids deadlock, but costs a round trip for each. So for the keys a to d, it waits for a, and then tries b, c and d
+// concurrently. If c is held, it keeps a and b, releases d, and waits for c.
 package multilock
 
 import (
@@ -28,8 +30,9 @@ type Acquirer[L any] struct {
 
 type onlyCallKey struct{}
 
-// OnlyCall returns a context for a process that exits if Locker.AcquireAll fails. A retry cannot remember that it
-// has left a crashed holder's key to expire, and would do so forever, so AcquireAll releases such keys.
+// OnlyCall returns a context for a process that exits if Locker.AcquireAll fails. A failed AcquireAll normally leaves the
+// key of a crashed holder to expire again, so that the next holder still learns of the crash. A process that does not
+// remember this would do so on every run, so AcquireAll releases such keys in this context.
 func OnlyCall(ctx context.Context) context.Context {
 	return context.WithValue(ctx, onlyCallKey{}, true)
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
-// This file updates stores that have missed a membership change, and therefore reject the client's set. A rejection
-// starts a run in the background. The run reads which sets the stores serve, looks for retirement records, and
-// sends the updates that [core.CatchUp] finds safe. A store that has missed the end of a change is readmitted
-// through a quarantine, because an outdated client may have recovered it from data loss unsafely.
+// This file updates stores that have missed a membership change. For example, a store is down during the change, and
+// returns with the old set, so it rejects all current clients. Such a rejection starts a run in the background. The run
+// reads which sets the stores serve, looks for retirement records, which name the sets that are out of use, and sends the
+// updates that [core.CatchUp] finds safe. A store that has missed the end of a change is readmitted through a quarantine,
+// because an outdated client may have recovered it from data loss unsafely.
 
 // CatchUp updates stores that missed a membership change, as determined by [core.CatchUp].
 type CatchUp struct {

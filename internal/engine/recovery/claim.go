@@ -9,6 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// A store leaves quarantine only after a client has scanned the token counters of the other stores. If a thousand clients
+// notice the same restart, they must not all scan. The first records a claim, and the others wait a few seconds for it to
+// end the quarantine. A claim is advisory: concurrent recoveries are safe, only wasteful.
+
 // claimAttempt is one attempt to claim the scans of a recovery. The scans of all other stores in one
 // reading share the attempt, because a client needs all of their results to end the quarantine.
 type claimAttempt struct {

@@ -9,6 +9,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
+// This file lets an operator start a new set of stores without waiting. An empty store looks like one that has lost its
+// data, so it stays in quarantine and does not vote for MaxTTL. For example, quorum init surveys three new servers, finds
+// that none shows any earlier use, and ends their quarantines. A record is a store's own state, including its quarantine,
+// and a leaf is a store at any depth of nested sets.
+
 // Survey summarizes the stores' records.
 type Survey struct {
 	Records     []Record // by leaf

@@ -1,5 +1,6 @@
-// Package renewal divides the TTL of a lease between the time until a renewal, the renewal itself, and
-// the margin in which the holder stops its work.
+// Package renewal divides the TTL of a lease between the time until a renewal, the renewal itself, and the margin in
+// which the holder stops its work. For example, with a TTL of 15 s and a margin of 3 s, the renewal starts after 5 s. If
+// it has not succeeded after about 12 s, the lease ends, although its votes still block other clients.
 package renewal
 
 import (

@@ -2,7 +2,11 @@ package roster
 
 import "slices"
 
-// This file compares the pages that a round has read.
+// This file compares what the stores know about each other, to detect two servers that use one name. Each store keeps a
+// page with its own number, and the highest number that it has heard of for every other name. For example, if c has the
+// number 5 and the page of a lists 9 for c, then c is superseded: a later server has used its name. If a and c each list
+// another number for the other, they conflict, and probably belong to different deployments. A leaf is one store, and an
+// outsider is a leaf on the losing side of such conflicts.
 
 // view returns the page of a leaf, and the highest number for its name. Conflicting pages count only against an outsider.
 // It notes what the verdict is based on. While an earlier verdict accepts the leaf, the basis of that one remains.

@@ -6,6 +6,11 @@ import (
 	"slices"
 )
 
+// This file defines what each store keeps so that clients can detect two servers that use one name. A server takes a
+// higher number whenever it starts without its data, and the other stores remember it. For example, a replacement for c
+// takes the number 9, so a client of the old server, which has 5, finds that it is outdated. The numbered rules are in
+// the package comment.
+
 // number identifies the data of one server. The zero value precedes all others.
 type number struct {
 	Time  int64  `json:"time"`  // the store's clock as a token, or more

@@ -11,6 +11,12 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/replica"
 )
 
+// This file runs a round: one check that no store has been replaced by another server with the same name. It reads each
+// store's page, which has the server's own number and those that it knows for the others. An exam per store then reaches
+// a verdict on whether its grants count. A grant waits for that verdict, so the verdict cannot wait for every store. For
+// example, a and b agree and c is slow, so both are accepted after at most 50 ms. If the page of c then shows that b has
+// been replaced, b is examined again and rejected, which overturns the round.
+
 const (
 	// maxPatience limits how long a verdict waits for further pages once it has those of a quorum. After an outage,
 	// another store may be the only one that knows a second server. A store that hangs delays each round that much.

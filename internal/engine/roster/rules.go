@@ -10,6 +10,12 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
+// This file applies the rules in the package comment to one store, called a leaf. They keep two servers from voting under
+// one name. Each server has a number on its page, and the other stores remember the highest for each name. For example, c
+// has the number 5, but the others know 9 for it. If c has lost its data, that is expected, and it takes a number above 9
+// during its quarantine. If it has kept its data, the 9 belongs to a second server. Then c is superseded and disputed: it
+// also takes a higher number, and its quarantine restarts until enough stores know that.
+
 // judge applies the rules to a leaf that has been read, and returns why its grants do not count. It may
 // pass that verdict to decide earlier, and the result is then ignored.
 func (r *Round) judge(i int, decide func(error)) error {
@@ -82,8 +88,9 @@ func (r *Round) isListedTwice(i int, record core.Response) bool {
 
 // renumbered returns the page p of a leaf with a number above highest. step is the store's record.
 //
-// A server that returns to an earlier state, as after a restore, also has an outdated number. That is
-// no dispute, and it shows in a new quarantine or in a base that is later than highest.
+// A server that returns to an earlier state, as after a restore, also has an outdated number. That is no dispute. It
+// shows in a new quarantine, or in a base that is later than highest: the base is the token at which the store resumed
+// after its last quarantine, and both are derived from the clock.
 func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
 	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
 	if !highest.isZero() && (!numbered || p.Own.before(highest)) {

@@ -1,5 +1,5 @@
-// Package semaphore makes the decisions of quorum.Slots that need no I/O. The comment on slotCall in
-// package quorum explains how a caller waits.
+// Package semaphore makes the decisions of quorum.Slots that need no I/O. A semaphore with n slots is n ordinary locks,
+// of which a caller needs any one. The comment on slotCall in package quorum explains how a caller waits.
 //
 //   - [Lines] decides which of a Locker's calls may contact the stores.
 //   - [Waiter] decides whether a call waits in order.

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file estimates how long a semaphore's slots are held. Waiters are served in order only if holds are long, because
+// ordering them takes a few round trips per caller: that is negligible for holds of a second, but would leave most slots
+// empty for holds of a millisecond. See [Waiter.UntilOrdered].
+
 // maxRemembered bounds the memory of a Locker that uses many semaphores.
 const maxRemembered = 1024
 
@@ -34,9 +38,9 @@ type Holds struct{ mean atomic.Int64 }
 // Mean returns the estimate, or 0 until a slot has ended.
 func (h *Holds) Mean() time.Duration { return time.Duration(h.mean.Load()) }
 
-// Record updates the mean, in which the latest hold has a weight of a quarter. The first one counts
-// double, so that a single short hold does not end the order. An unusually long one counts only in part,
-// because a stall of the holders would otherwise send the resulting backlog to the turnstile.
+// Record updates the mean, in which the latest hold has a weight of a quarter. The first one counts double, so that a
+// single short hold does not end the order. An unusually long one is capped, because a stall of the holders would
+// otherwise make the resulting backlog wait in order, which drains it slowly.
 func (h *Holds) Record(hold time.Duration) {
 	if mean := h.Mean(); mean > 0 {
 		hold = (3*mean + min(hold, max(2*mean, slotWait/4))) / 4

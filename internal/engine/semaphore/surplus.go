@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Surplus tracks the slots and queue entries that a Locker's searches no longer need. A call does not wait
-// for their removal, so they can make the semaphore look full to the next one. The zero value is ready to use.
+// Surplus tracks the slots and queue entries that a Locker's calls no longer need. For example, a call requests three
+// slots concurrently and is granted two. It returns with one, and the other is released in the background. Until then,
+// the semaphore can look full to the next call, which therefore waits for such removals. The zero value is ready to use.
 type Surplus struct {
 	mu      sync.Mutex
 	pending map[string]Removals // by the key of the semaphore

@@ -12,7 +12,8 @@ import (
 // flushTimeout is how long Flush waits for observers.
 const flushTimeout = time.Second
 
-// Bus delivers events of type E to observers. The zero value has no observers.
+// Bus delivers events of type E to observers. An operation queues its events while it holds a mutex and emits them
+// afterwards, so the Bus counts the pending ones for Flush. The zero value has no observers.
 type Bus[E any] struct {
 	observers atomic.Pointer[[]func(E)]
 	closed    atomic.Bool

@@ -17,8 +17,9 @@ const (
 	recoveredAfter = 10 * time.Second
 )
 
-// Health decides which of one store's responses are reported: its first failure, then at most one
-// per RepeatReport, and its recovery. The zero value is a healthy store.
+// Health decides which of one store's responses are reported, because a store that is down may fail thousands of calls a
+// second. It reports the first failure, then at most one per RepeatReport with the number of failures in between, and the
+// recovery. The zero value is a healthy store.
 type Health struct {
 	failing   atomic.Bool // lets responses from a healthy store skip the mutex
 	duplicate atomic.Bool // already reported as a duplicate

@@ -21,7 +21,9 @@ const (
 	maxPendingRecords = 16
 )
 
-// Log writes records to a handler that may block, and demotes repeated ones.
+// Log keeps logging from delaying locks or flooding the output. A handler that blocks, for example on a full pipe, delays
+// its caller by at most logWriteTimeout. If an outage causes the same warning for a thousand keys, all but the first are
+// demoted to debug level.
 type Log struct {
 	handler slog.Handler
 	pending chan struct{} // semaphore for pending records

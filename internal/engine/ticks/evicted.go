@@ -7,6 +7,13 @@ import (
 	"strings"
 )
 
+// A job's history has room only for its recent ticks, the names of its completed runs, but an older tick must not run
+// again either. This file summarizes the evicted ticks as ranges. For example, a daily job has evicted "2025-01-01" to
+// "2025-06-30". A request for "2025-03-15" falls into that range, and is rejected as too old.
+//
+// That works only for an ordered series: names that differ in one counter, which keeps rising or falling. A range of
+// random IDs would also cover future ones. Such a tick gets a receipt instead, which is a stored value of its own.
+
 // Evicted summarizes the ticks that were evicted from a [History] as ranges of names. The ranges
 // may also cover ticks that never ran. It omits the ticks that have a receipt.
 //

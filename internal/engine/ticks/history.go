@@ -1,6 +1,7 @@
-// Package ticks defines the values in which Once records the completed ticks of a job. The [History] lists the
-// recent ticks. A tick that is evicted from it enters the summary [Evicted] if it belongs to an ordered series, and
-// otherwise gets a value of its own; see [ReceiptName].
+// Package ticks defines the values in which Once records the completed ticks of a job, so that none runs twice. A tick
+// names one occurrence, such as "2026-03-01" for a daily job. A value has a limited size, so the [History] lists only the
+// recent ticks. A tick that is evicted from it enters the summary [Evicted] if it belongs to an ordered series, such as
+// dates, and otherwise gets a value of its own; see [ReceiptName].
 //
 // The summary is a separate value because each line of the history is a tick. A stored history may
 // have lost ticks that the summary does not cover; see [Evicted.BeforeAdd].

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// name is a tick prepared for sorting. Ticks sort by pattern and then by their numbers, so each
-// series is contiguous and "day 9" precedes "day 10".
+// name is a tick, the name of one run of a job, prepared for sorting. As strings, "day 10" would precede "day 9". Ticks
+// therefore sort by pattern and then by their numbers, which also keeps the ticks of one schedule together.
 type name struct {
 	text    string
 	pattern string // text with every number replaced by 0

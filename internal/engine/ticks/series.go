@@ -9,6 +9,11 @@ import (
 	"time"
 )
 
+// A tick is the name of one run of a job. Old ticks can be summarized as a range only if new ones will fall outside it,
+// so this file recognizes names that advance steadily. For example, "backup-2026-03-01" and "backup-2026-03-02" form a
+// series whose counter is the date. Random IDs have no direction. Dates such as "31122026" seem to have one, but return
+// to lower numbers.
+
 // series is what the ticks of a schedule have in common: everything but their counter. It is zero for a
 // name without digits.
 type series struct {

@@ -8,11 +8,15 @@ import (
 	"time"
 )
 
+// Machines derive the name of a scheduled run, its tick, from their own clocks, and can disagree. For example, a daily
+// job is started on two machines at about midnight. One reads 23:59:59 and the other 00:00:01, so they derive different
+// days. Machines in different time zones disagree too. Both would run the job, so this file compares a run with the job's
+// latest one. The CLI and the scheduler adapters pass the [Start] in a context, because Once has no public option for it.
+
 // ErrOtherZone means that a machine in another time zone has already run a job for the current period.
 var ErrOtherZone = errors.New("the machines use different time zones")
 
-// Start describes how a machine derived a tick from its clock. Once stores the Start of a job's latest
-// run, because two machines can derive different ticks for the same occasion.
+// Start describes how a machine derived a tick from its clock. Once stores the Start of a job's latest run.
 type Start struct {
 	Tick string
 	// Neighbor is the adjacent tick if the run started within moments of their boundary.

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// The names of a job's other values are digests, because its key may leave no room for a longer suffix.
+// Besides the [History] of its completed runs (ticks), a job has the stored values below. Their names are digests,
+// because the job's key may leave no room for a longer suffix.
 
 // SummaryName returns the name of a job's [Evicted].
 func SummaryName(job string) string { return "evicted-" + digest(job) }

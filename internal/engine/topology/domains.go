@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// A failure domain is a label for stores that can fail together, such as a zone. This file finds the domains that defeat
+// the purpose of a quorum. For example, if two of three stores are in one zone, an outage of that zone blocks all locks,
+// and a loss of its data loses those that are held.
+
 // CheckDomains returns an error if a failure domain that is not in allowed can form or block a
 // quorum. It records the allowed ones for [Set.Risks], and must be called before s is shared.
 func (s *Set) CheckDomains(allowed []string) error {

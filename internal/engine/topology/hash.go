@@ -12,6 +12,11 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file computes what all clients of a set must agree on without communicating. For example, one client lists the
+// stores a, b and c, and another lists c, b and a. Both must send the same fingerprint, which the stores compare to
+// reject a misconfigured client. Both must also query the stores in the same order for a key, so that concurrent attempts
+// meet at the same store.
+
 // Fingerprint returns a hash of the members, the strategies and MaxTTL. It omits failure domains,
 // which affect validation but not mutual exclusion. A strategy that counts by domain includes the
 // domains in its string.

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Servers tracks the server behind each member to detect duplicates. One server under two names
-// would have two votes, so the member that is seen second does not vote.
+// Servers tracks the server behind each member to detect duplicates, such as localhost:6379 and 127.0.0.1:6379. One
+// server under two names would have two votes, so the member that is seen second does not vote.
 type Servers struct {
 	mu          sync.RWMutex
 	byMember    []string // comma-separated if a member has several servers

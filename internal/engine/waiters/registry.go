@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file decides which of a process's waiters may query the stores, which is called admitting it. For example, a
+// thousand goroutines wait for one key. The first is admitted, and the others send nothing. When it acquires the lock or
+// gives up, Dequeue admits the next. Waiters that time out without an attempt report the first one's latest result.
+
 // Waiter is a lease that waits for its key, or holds it and subscribes to changes.
 type Waiter interface {
 	Key() string
@@ -24,9 +28,8 @@ type Waiter interface {
 	Notify(store int, w core.Wake)
 }
 
-// Timing holds the settings that determine how quickly a waiter acquires a free lock. A short
-// CallLimit may prevent success and a long backoff delays it, so a waiter acts only on behalf of
-// others with the same pace.
+// Timing holds the settings that determine how quickly a waiter acquires a free lock. A short CallLimit may prevent
+// success and a long backoff delays it, so a waiter acts only on behalf of others with the same Timing.
 type Timing struct{ TTL, CallLimit, BackoffMin, BackoffMax time.Duration }
 
 // Registry holds the waiters and watches of one Locker.
@@ -56,7 +59,7 @@ type Holder struct {
 	Until clock.Instant
 }
 
-// find returns the non-empty queue for a pace, or nil.
+// find returns the non-empty queue for a Timing, or nil.
 func (k *key) find(p Timing) *queue {
 	for q := &k.queue; q != nil; q = q.next {
 		if q.head != nil && q.timing == p {
@@ -66,7 +69,7 @@ func (k *key) find(p Timing) *queue {
 	return nil
 }
 
-// open returns the queue for a pace, creating it if necessary.
+// open returns the queue for a Timing, creating it if necessary.
 func (k *key) open(p Timing) *queue {
 	if q := k.find(p); q != nil {
 		return q

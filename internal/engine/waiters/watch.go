@@ -11,6 +11,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// This file shares one subscription per key and store, called a watch, among all leases of a process that listen to the
+// key. For example, a hundred goroutines wait for a key on three stores, and the stores see three watches. A notification
+// that a vote has ended goes to all listeners, and one that announces a waiter's turn only to that waiter. Notifications
+// are only hints, so a watch that fails is simply restarted.
+
 // Watcher is a store that reports changes of a key.
 type Watcher struct {
 	Name  string
