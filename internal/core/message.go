@@ -34,7 +34,6 @@ type Owner struct {
 // Mode specifies whether a lock is exclusive or shared.
 type Mode uint8
 
-// The modes.
 const (
 	Exclusive Mode = iota // held by one writer
 	Shared                // held together with other readers
@@ -58,7 +57,6 @@ const (
 // Kind is the variant of an Acquire. Nested sets and wrappers forward it unchanged.
 type Kind uint8
 
-// The kinds of Acquire.
 const (
 	New     Kind = iota // an ordinary acquisition
 	Repair              // add a lease that is held elsewhere to this store, without a new token
@@ -93,7 +91,6 @@ func (o Outcome) mustWait() bool { return o == Contended || o == Ready }
 // Previous describes how the last lease on a key ended.
 type Previous uint8
 
-// The ways in which a lease ends.
 const (
 	PreviousUnknown Previous = iota
 	PreviousReleased
@@ -103,7 +100,6 @@ const (
 // Order specifies how many stores are queried concurrently.
 type Order uint8
 
-// The orders.
 const (
 	InOrder       Order = iota // sequentially
 	FirstThenRest              // sequentially until a store grants its vote, then concurrently unless a store reported a holder

@@ -3,7 +3,6 @@ package core
 // End is the reason that an Acquire stopped waiting.
 type End uint8
 
-// The reasons for ending a wait.
 const (
 	EndDecided   End = iota // the stores' responses were final
 	EndCancelled            // the caller's context was canceled
@@ -15,7 +14,6 @@ const (
 // Reason is the cause of a lease's loss.
 type Reason uint8
 
-// The reasons.
 const (
 	NotLost       Reason = iota
 	LostExpired          // no renewal succeeded in time
@@ -30,7 +28,6 @@ const (
 // NoticeKind is the kind of a [Notice]. Comments name the fields that it sets.
 type NoticeKind uint8
 
-// The notices.
 const (
 	NoticeAcquired       NoticeKind = iota
 	NoticeAttempt                   // an attempt failed, and another will follow

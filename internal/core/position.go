@@ -10,7 +10,6 @@ package core
 // Position is the place of a client or a lease in a membership change.
 type Position uint8
 
-// The positions.
 const (
 	PositionOld    Position = iota // uses the old set
 	PositionBridge                 // renews with the old set while it collects votes from the added stores
@@ -40,7 +39,6 @@ type Location struct {
 // LocationStatus reports whether a reading has determined a client's position.
 type LocationStatus uint8
 
-// The statuses.
 const (
 	StatusUnknown   LocationStatus = iota // too few stores responded, or they disagree on the stage
 	StatusServed                          // the stores serve the set at Position

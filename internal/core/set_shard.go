@@ -14,7 +14,6 @@ package core
 // ShardAction is what a sharded store does with a shard that has rejected a [ServeRequest].
 type ShardAction uint8
 
-// The actions.
 const (
 	ShardReject ShardAction = iota // reject the request
 	ShardUpdate                    // update the shard from the sets that it serves

@@ -7,11 +7,9 @@
 //   - A lease has no goroutine or timer. The goroutine that delivers an event runs the machine
 //     under the lease's mutex. One timer serves all leases of a Locker, and renewals are aligned
 //     to share round trips. User code runs outside the mutex.
-//   - A Locker runs at most 512 concurrent renewals, most urgent first. After a pause, thousands
-//     may be due; sent together, they would time out, be retried and never catch up.
-//   - For the same reason, at most 256 acquisitions run concurrently by default. Limiting calls
-//     instead would not work: queued calls would consume their timeouts, and one hung store
-//     would occupy every slot. Releases have a separate limit.
+//   - The [Scheduler] limits concurrent renewals, and a [Limiter] acquisitions or releases. Limiting
+//     calls instead would not work: queued calls would consume their timeouts, and one hung store
+//     would occupy every slot.
 //   - Renewal starts after a third of the TTL, which leaves time for two full retries.
 //   - Leases share scratch memory, which keeps a held lease under 800 bytes with three stores.
 //   - A call's timeout includes dialing, which client libraries do within the call. A dial that

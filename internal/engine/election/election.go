@@ -15,7 +15,6 @@ import (
 // Preference is a candidate's priority.
 type Preference uint8
 
-// Priorities of a candidate.
 const (
 	NoPreference Preference = iota
 	Preferred               // preempts other candidates

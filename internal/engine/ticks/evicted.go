@@ -169,7 +169,6 @@ func (r nameRange) merge(next nameRange) nameRange {
 // Class says what is known about a tick that is not in the history and has no receipt.
 type Class uint8
 
-// The classes of ticks.
 const (
 	New       Class = iota // it was never evicted
 	TooOld                 // it may have been evicted, and its series has moved past it
