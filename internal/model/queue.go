@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,14 +25,8 @@ type Entry struct {
 	Turn   Time          // end of the current turn; 0 if there is none
 }
 
-func (e *Entry) compare(ticket int64, id core.ID) int {
-	switch {
-	case e.Ticket < ticket:
-		return -1
-	case e.Ticket > ticket:
-		return 1
-	}
-	return slices.Compare(e.Owner.ID[:], id[:])
+func byTicket(a, b Entry) int {
+	return cmp.Or(cmp.Compare(a.Ticket, b.Ticket), a.Owner.ID.Compare(b.Owner.ID))
 }
 
 // queueIndex returns the index of id in the queue, or -1.
@@ -53,7 +48,7 @@ func (k *KeyState) enqueue(e Entry) {
 		}
 		k.Queue = slices.Delete(k.Queue, i, i+1)
 	}
-	i, _ := slices.BinarySearchFunc(k.Queue, e, func(a, b Entry) int { return a.compare(b.Ticket, b.Owner.ID) })
+	i, _ := slices.BinarySearchFunc(k.Queue, e, byTicket)
 	k.Queue = slices.Insert(k.Queue, i, e)
 }
 
