@@ -2,9 +2,11 @@ package core
 
 import "github.com/quorumlock/quorum/clock"
 
-// This file interprets one survey, in which a run asks every store which sets it serves. It maps each response to
-// a stage, and decides what to do about foreign stores, whose sets do not belong to this change. Decisions that
-// need earlier surveys are in set_change_plan.go.
+// This file interprets one survey, in which a membership change asks every store which sets it serves (accepts requests
+// from). Stores record no stage, so it is derived from those sets. For example, a store that serves the old set and the
+// joint set, which combines old and new, is at ChangeJoining. A store whose sets do not belong to this change is foreign.
+// The behind flag records that some other store has missed a change. Decisions that need earlier surveys are in
+// set_change_plan.go.
 
 // survey is one reading of the sets that the stores serve. Conclusions that need no history are its methods.
 type survey struct {
@@ -138,18 +140,18 @@ func (s *survey) target(stage ChangeStage) Fingerprints {
 	return s.cfg.setsAt(stage)
 }
 
-// recognizeLeftovers assigns ChangeOld to the stores that missed only the last stage of the previous change.
+// recognizeLateStores assigns ChangeOld to the stores that missed only the last stage of the previous change.
 // They look foreign, because they serve that change's joint set together with our old set, but that joint
 // set is recorded as retired. If such stores form a quorum, the previous change is still in progress, and
 // they remain foreign.
-func (s *survey) recognizeLeftovers() {
+func (s *survey) recognizeLateStores() {
 	servesOldAndUnknown := s.at(changeForeign) & s.groups().old
-	leftovers := servesOldAndUnknown & s.retired
-	if s.cfg.Old.Met(leftovers) {
+	late := servesOldAndUnknown & s.retired
+	if s.cfg.Old.Met(late) {
 		return
 	}
 	for i := range s.cfg.Old.N() {
-		if leftovers.Has(i) {
+		if late.Has(i) {
 			s.stages[i] = ChangeOld
 		}
 	}
