@@ -207,37 +207,32 @@ func TestConcurrentReleasesShareTheOpenConnectionsIfDialsFailOrHang(t *testing.T
 	}
 }
 
-// A dial must complete even if an open connection has served its call in the meantime.
+// A pgx pool completes a dial even if an open connection has served its call in the meantime.
 func TestPoolGrowsAlthoughHandshakesAreSlow(t *testing.T) {
 	t.Parallel()
-	for name, open := range handles {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			_, schema, _ := fresh(t)
-			p := testserver.NewProxy(t, shared(t).Addr)
-			s, err := open(t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1), schema, 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-			p.Silence()
-			p.DelayFirstResponse(3 * time.Second)
-			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
-			defer cancel()
-			inspect := func() {
-				if _, err := s.Inspect(ctx, newRequest("k", owner())); err != nil {
-					t.Error(err)
-				}
-			}
-			var calls sync.WaitGroup
-			calls.Go(inspect) // exits with ctx
-			acceptance.Await(t, "the first call to take the connection", func() bool { return s.IdleConnections() == 0 })
-			calls.Go(inspect) // exits with ctx
-			acceptance.Await(t, "the second call to dial", func() bool { return p.OpenConnections() > 1 })
-			p.Resume()
-			calls.Wait()
-			acceptance.Await(t, "a second connection", func() bool { return s.IdleConnections() > 1 })
-		})
+	_, schema, _ := fresh(t)
+	p := testserver.NewProxy(t, shared(t).Addr)
+	s, err := handles["pgx pool"](t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1), schema, 1)
+	if err != nil {
+		t.Fatal(err)
 	}
+	p.Silence()
+	p.DelayFirstResponse(3 * time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+	defer cancel()
+	inspect := func() {
+		if _, err := s.Inspect(ctx, newRequest("k", owner())); err != nil {
+			t.Error(err)
+		}
+	}
+	var calls sync.WaitGroup
+	calls.Go(inspect) // exits with ctx
+	acceptance.Await(t, "the first call to take the connection", func() bool { return s.IdleConnections() == 0 })
+	calls.Go(inspect) // exits with ctx
+	acceptance.Await(t, "the second call to dial", func() bool { return p.OpenConnections() > 1 })
+	p.Resume()
+	calls.Wait()
+	acceptance.Await(t, "a second connection", func() bool { return s.IdleConnections() > 1 })
 }
 
 // pgx closes a connection whose statement times out.

@@ -5,10 +5,13 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // This file lets a delivery test through a pooler finish its statement after a cancellation. Otherwise pgx closes
-// the connection and sends a cancel request, which can crash PgBouncer 1.18 if a notification arrives at the same time.
+// the connection and sends a cancel request, and PgBouncer 1.18 to 1.20 crashes with "server in bad state" if a
+// notification arrives at the same time. Debian 12 has version 1.18.
 
 // maxGrace covers most round trips, and bounds the time by which a stalled statement delays Locker.Close.
 const maxGrace = 100 * time.Millisecond
@@ -41,9 +44,9 @@ func (s *Store) statementContext(ctx context.Context, graceful bool) (context.Co
 	if !graceful || ctx.Err() != nil {
 		return ctx, func() {}
 	}
-	statement, cancel := withDeadlineOnly(ctx)
+	statement, cancel := delay.IgnoringCause(ctx, func(error) bool { return true })
 	unlink := context.AfterFunc(ctx, func() { // ends with the statement
-		pause(statement, s.listener.grace.length())
+		delay.Sleep(statement, s.listener.grace.length())
 		cancel()
 	})
 	return statement, func() {

@@ -19,11 +19,11 @@ var errPoolBacked = fmt.Errorf("%w: a *sql.DB from stdlib.OpenDBFromPool or GetP
 // wrapperKey names the first [stdlib.Conn] that was seen to wrap a pgx connection, in that connection's custom data.
 const wrapperKey = sessionKey + ".wrapper"
 
-// checkedRequest is like request, but fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
+// checkedRequest is like [sql.DB.Conn], but fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
 // reused, so the first call takes one twice. Otherwise the store could grant a lock and then refuse to renew it.
 func (d sqlDB) checkedRequest(ctx context.Context) (*sql.Conn, error) {
 	for confirmed := d.checked.Load(); ; confirmed = true {
-		c, err := d.request(ctx)
+		c, err := d.db.Conn(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 )
@@ -28,15 +27,15 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 		patience = timeout / 2
 	}
 	race := new(connRace)
-	race.ctx, race.end = context.WithCancelCause(ctx)
-	defer race.end(nil)
+	race.ctx, race.end = context.WithCancel(ctx)
+	defer race.end()
 	race.running.Add(1)
 	timer := time.AfterFunc(patience, func() { // exits when the race ends
 		defer race.running.Done()
 		if mayPing {
-			race.enter(func(ctx context.Context) (conn, error) { return s.bypassIdle(ctx, limit) })
+			s.pingIdle(limit) // the other idle connections were probably dropped too
 		}
-		s.requestFreedConns(race, timeout, timeout-patience, seen)
+		s.compete(race, mayPing, timeout, timeout-patience, seen)
 	})
 	c, err := s.db.conn(race.ctx)
 	if stalled := !timer.Stop(); stalled {
@@ -45,29 +44,31 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 	return c, err
 }
 
-// requestFreedConns adds a request to the race whenever another call has left a working connection, until the
-// race ends. left is what remains of the call's timeout, and seen is s.lastResponse at the start of the race.
+// compete adds a request to the race whenever another call has left a working connection, until the race ends.
+// If pinging is true, it also adds one as soon as the pings have taken all idle connections, which makes the pool
+// dial. left is what remains of the call's timeout, and seen is s.lastResponse at the start of the race.
 //
 // The call must have ample time for its statement. pgx closes a connection whose statement times out, and that
 // may be the last one that works.
-func (s *Store) requestFreedConns(race *connRace, timeout, left time.Duration, seen int64) {
+func (s *Store) compete(race *connRace, pinging bool, timeout, left time.Duration, seen int64) {
 	for deadline := uptime() + left; pause(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
 		latest := s.lastResponse.Load()
 		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), stallLimit(timeout))
-		if idle, _ := s.db.stats(); idle > 0 && latest != seen && hasTime {
+		switch idle, _ := s.db.stats(); {
+		case idle == 0 && pinging:
+			pinging = false
+			race.enter(s.db.conn)
+		case idle > 0 && latest != seen && hasTime:
 			seen = latest
 			race.enter(s.db.conn)
 		}
 	}
 }
 
-// errOvertaken is the cause with which a request for a connection is canceled if a competing one has succeeded.
-var errOvertaken = errors.New("another request has supplied a connection")
-
 // connRace is the competing requests of one call for a connection.
 type connRace struct {
 	ctx     context.Context
-	end     context.CancelCauseFunc
+	end     context.CancelFunc
 	running sync.WaitGroup
 
 	mu        sync.Mutex
@@ -87,7 +88,7 @@ func (r *connRace) record(c conn, err error) {
 	switch {
 	case err == nil && r.winner == nil:
 		r.winner = c
-		r.end(errOvertaken)
+		r.end()
 	case err == nil:
 		c.done()
 	case stateOf(err) != "":
@@ -98,7 +99,7 @@ func (r *connRace) record(c conn, err error) {
 // finish ends the race with the result of the first request, and waits for the others.
 func (r *connRace) finish(c conn, err error) (conn, error) {
 	r.record(c, err)
-	r.end(nil)
+	r.end()
 	r.running.Wait()
 	switch {
 	case r.winner != nil:
@@ -119,22 +120,4 @@ func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
 		limit = min(limit, time.Until(deadline))
 	}
 	return limit
-}
-
-// bypassIdle returns a connection that is new or has just responded. The idle connections were
-// probably dropped together, so it starts a ping on each of them. A connection leaves the pool for the
-// duration of its ping, and bypassIdle waits up to stalledWait for all of them to leave.
-func (s *Store) bypassIdle(ctx context.Context, limit time.Duration) (conn, error) {
-	s.pingIdle(limit)
-	deadline := uptime() + stalledWait
-	for {
-		canceled := !pause(ctx, idlePoll)
-		if canceled || uptime() >= deadline {
-			break
-		}
-		if idle, _ := s.db.stats(); idle == 0 {
-			break
-		}
-	}
-	return s.db.conn(ctx)
 }

@@ -14,7 +14,7 @@ import (
 // This file makes a connection listen, and sends the test notification.
 //
 // A pooler in transaction mode leaves its server connection listening. PgBouncer logs a warning for each
-// notification there, and version 1.18 crashes if one arrives while it cancels a query. Until a test has passed,
+// notification there, and can crash if one arrives while it cancels a query; see grace.go. Until a test has passed,
 // tests therefore use channels that carry no lock notifications, and first remove earlier subscriptions.
 // Behind a pooler in session mode, that costs one round trip per store. UNLISTEN after a failed test would not
 // suffice, because it often reaches another server connection.
