@@ -36,8 +36,6 @@ func (s *distantServer) Connect(ctx context.Context) (driver.Conn, error) {
 	return &distantConn{server: s}, s.wait(ctx, 3)
 }
 
-func (c *distantConn) Ping(ctx context.Context) error { return c.server.wait(ctx, 1) }
-
 func TestDistantServerKeepsItsIdleConnection(t *testing.T) {
 	for _, roundTrip := range []time.Duration{100, 240, 300, 350, 450} {
 		synctest.Test(t, func(t *testing.T) {
@@ -60,7 +58,7 @@ func TestDistantServerKeepsItsIdleConnection(t *testing.T) {
 			}
 			_ = call() // may time out while it connects
 			for range 3 {
-				time.Sleep(2 * trustWindow)
+				time.Sleep(connectionLifetime / 4)
 				if err := call(); err != nil {
 					t.Errorf("with a round trip of %v: %v", server.roundTrip, err)
 				}
