@@ -151,10 +151,6 @@ func (s *scheduler) await(j *job) (*turn, error) {
 	if due := s.enqueue(j); due > 0 {
 		defer s.dispatchAfter(due).Stop()
 	}
-	if j.read != nil {
-		wave, key := j.read.wave, j.read.key
-		wave.Arrive(key, func() { s.endWaveDelay(wave, key) })
-	}
 	select {
 	case <-j.admitted:
 	case <-j.ctx.Done():
@@ -191,8 +187,8 @@ func (s *scheduler) enqueue(j *job) (due time.Duration) {
 		}
 	case waiting: // a waiter tries again if it times out
 		due = max(s.backoff.resume.Sub(now), 0)
-		if j.read != nil {
-			due = max(due, j.read.delay)
+		if j.read != nil && j.read.gathers {
+			due = max(due, gatherTime)
 		}
 		j.ready = now.Add(due)
 	default: // the job keeps half of its time, so that the backoff does not fail it

@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
-	"weak"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/batch"
 	"github.com/quorumlock/quorum/internal/test/memkv"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -108,27 +105,4 @@ func TestSlotHolderDoesNotPollForAnEarlierWinner(t *testing.T) {
 	if most > 2*13 {
 		t.Errorf("a holder sent %d requests to one store in %d seconds, want at most %d", most, seconds, 2*13)
 	}
-}
-
-// A waiter's record refers to its wave, and can outlast the call.
-func TestIncompleteWaveDoesNotRetainTheCallersContext(t *testing.T) {
-	type valueKey struct{}
-	synctest.Test(t, func(t *testing.T) {
-		server := initialized(t)
-		occupySlots(t, server, 1)
-		l, _ := sqlClient(t, server, ms)
-		origin := batch.Origin{Caller: new(batch.Caller), Wave: batch.NewWave("k#1", "never requested")}
-		value := new([64]byte)
-		retained := weak.Make(value)
-		ctx := batch.WithOrigin(context.WithValue(t.Context(), valueKey{}, value), origin)
-		if _, err := l.TryAcquire(ctx, "k#1"); !errors.Is(err, quorum.ErrHeld) {
-			t.Fatalf("TryAcquire = %v, want ErrHeld", err)
-		}
-		time.Sleep(time.Minute)
-		runtime.GC()
-		if retained.Value() != nil {
-			t.Error("the context of a call that has ended is still reachable")
-		}
-		runtime.KeepAlive(origin.Wave)
-	})
 }

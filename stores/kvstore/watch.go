@@ -86,7 +86,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 		}
 		next := polled.Add(interval)
 		// The watches of a wave start together, and must not get ahead of the write that takes a free lock.
-		gathers := polled.IsZero() && local.origin.RoundTrip >= batching.Distant
+		gathers := polled.IsZero() && local.origin.RoundTrip >= distant
 		if beat := sharedPoll(watched); withOthers && interval >= beat {
 			next = s.nearestBeat(next, beat, local)
 			gathers = true // waiting for the others only shifts the beat, so it pays at any distance
@@ -165,10 +165,7 @@ func (s *Store) nearestBeat(t time.Time, beat time.Duration, local waiter) time.
 // planned polls that are almost due.
 func (s *Store) pollOnce(ctx context.Context, r *quorum.Request, w *watcher, gathers, combines bool) (*entry, error) {
 	if local, _ := s.waiter(r.Key); local.origin.Caller != nil {
-		read := &sharedRead{key: r.Key, limit: r.Limit, offer: func() bool { return w.offerIfFree(local) }}
-		if gathers {
-			read.delay = batching.GatherTime
-		}
+		read := &sharedRead{key: r.Key, limit: r.Limit, gathers: gathers, offer: func() bool { return w.offerIfFree(local) }}
 		snap, err := s.readShared(ctx, local.origin.Caller, read)
 		if err != nil {
 			return nil, err
