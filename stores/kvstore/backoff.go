@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const (
@@ -87,19 +89,10 @@ func partOfTimeLeft(ctx context.Context, n, limit time.Duration) time.Duration {
 // pause waits for a random time below limit, and leaves at least half of ctx's time.
 func pause(ctx context.Context, limit time.Duration) error {
 	limit = partOfTimeLeft(ctx, 2, limit)
-	if limit <= 0 {
-		return nil
+	if limit > 0 && !delay.Sleep(ctx, randomBelow(limit)) {
+		return ctx.Err()
 	}
-	return sleep(ctx, randomBelow(limit))
+	return nil
 }
 
 func randomBelow(limit time.Duration) time.Duration { return rand.N(max(limit, 1)) }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

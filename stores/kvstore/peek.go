@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request"
 )
 
@@ -54,7 +55,7 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, others []*
 	}
 	// An idle process on Linux rounds a sleep up to milliseconds, which would make peeks slower than fast reads.
 	rest := (readTime - s.config.Clock.Now().Sub(began)).Round(time.Millisecond)
-	_ = sleep(ctx, rest)           // the result is still usable after a timeout
+	delay.Sleep(ctx, rest)         // the result is still usable after a timeout
 	for i, other := range others { // each handles the rare cases in a poll of its own
 		if e, err := s.parseLock(other.key, items[1+i]); err == nil && !e.lock.draft && !s.conflicts(e, knownOfOthers[i]) {
 			s.remember(e)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // checksPerTimeout limits how often a stalled call looks for an idle connection.
@@ -51,7 +53,7 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 // The call must have ample time for its statement. pgx closes a connection whose statement times out, and that
 // may be the last one that works.
 func (s *Store) compete(race *connRace, pinging bool, timeout, left time.Duration, seen int64) {
-	for deadline := uptime() + left; pause(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
+	for deadline := uptime() + left; delay.Sleep(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
 		latest := s.lastResponse.Load()
 		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), stallLimit(timeout))
 		switch idle, _ := s.db.stats(); {
