@@ -6,8 +6,12 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// This file times the polls of a waiter that a store cannot notify; see [Response.Silent]. The waiter
-// stays in the queue once it has joined (see lease_postpone.go). Outside it, the waiter would be rejected
+// This file times the polls of a waiter that a store cannot notify, as PostgreSQL cannot through a pooler; see
+// [Response.Silent]. Suppose that a lock is held for 20 ms at a time. A waiter that polled at the usual interval of a
+// second would miss its turns, which last 100 ms, and one that polled every 10 ms would flood the store whenever a hold
+// lasts an hour.
+//
+// The waiter stays in the queue once it has joined (see lease_postpone.go). Outside it, the waiter would be rejected
 // for as long as others are queued, and a writer would never stop the arrival of readers.
 //
 // The pause between polls is a fraction of the expected wait. A handover is then late by a fraction of

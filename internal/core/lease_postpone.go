@@ -6,8 +6,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// This file lets a client that locks a key in a loop acquire it several times in a row, if the stores cannot
-// notify waiters. Each handover then takes polls and leaves the lock unused, so strict alternation would be slow.
+// This file lets a client that locks a key in a loop acquire it several times in a row, if the stores cannot notify
+// waiters. Suppose that two such clients hold it for 10 ms each. If they alternated strictly, every hold would need a
+// handover, which takes polls and leaves the lock unused. Instead, each keeps the lock for about 250 ms of holds.
 //
 // A lease whose client has just held the key postpones joining the queues. Until then it reserves no turn,
 // and retries as if the stores had no queues. It joins with the ticket of its first rejection, so it cannot

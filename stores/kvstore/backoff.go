@@ -10,6 +10,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// This file computes the pauses after a throttled request or a conflicting write. Suppose that 50 waiters poll a
+// DynamoDB table that has too little capacity. If they retried at once, they would use all of it, and the holder could
+// not renew. Waiters therefore pause for up to seconds, and holders only briefly.
+
 const (
 	// A backoff outlasts the throttling by briefBackoff plus the throttling's duration, but at most by
 	// longestBackoff.

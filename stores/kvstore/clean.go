@@ -10,6 +10,11 @@ import (
 	"time"
 )
 
+// This file deletes idle locks and expired values. A lock's item outlasts its holder because it has the key's token
+// counter, so a program that locks each order once would leave an item for each. Clients list one page at a time in the
+// background, and store the position in the table. Even processes that live for only a second then get through all
+// pages together.
+
 const (
 	cleanLimit = time.Minute     // for one page
 	closeGrace = 2 * time.Second // how long StopCleanup lets the cleanup continue

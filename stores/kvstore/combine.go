@@ -10,8 +10,9 @@ import (
 	batching "github.com/quorumlock/quorum/internal/batch"
 )
 
-// This file lets a poll also read the locks whose polls are almost due, so that a client that waits for many
-// keys does not send a request for each. No poll waits for others to become due.
+// This file lets a poll also read the locks whose polls are almost due, so that a client that waits for many keys does
+// not send a request for each. If the keys a and b are polled every 40 ms, and b is due 5 ms after a, the poll of a
+// reads both, and the watch of b waits for that result. No poll waits for others to become due.
 
 const (
 	// A poll may be made early by a quarter of its interval.

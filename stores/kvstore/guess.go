@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+// This file saves the read before a write. A holder that renews has written the lock's latest version itself, so it can
+// decide on its cache and on an estimate of the server's time. If another client has joined the queue meanwhile, the
+// conditional write fails, and the call decides again on what it reads then.
+
 // An estimate must not be below the reading that follows the write, so it includes a margin. The
 // margin delays the takeover from a crashed holder, so it is limited.
 const (

@@ -9,6 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// This file makes polls cheaper for a [costlyReader]. On MongoDB, a read on which a decision may depend takes three
+// requests and a replicated write. A waiter that polls every 10 ms only needs to know whether the lock has changed, so
+// most of its polls are peeks: single requests, whose result may be outdated or uncommitted.
+
 // peekWindow is how long polls may peek after a view was requested. A peek does not show whether the
 // server is still the primary, and updates neither the record nor the time.
 const peekWindow = 100 * time.Millisecond

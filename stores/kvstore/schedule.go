@@ -44,9 +44,12 @@ const (
 
 var errClosed = errors.New("the store is closed")
 
-// scheduler decides when a client uses its driver. Every request to the driver is part of a turn, in
-// which one job, or all waiting jobs of one group, send their requests one after the other. The zero
-// value is ready to use.
+// scheduler decides when a client uses its driver. Suppose that a process holds 100 locks, and then starts 5,000
+// acquisitions. If all of them reached the driver at once, the renewals would wait behind them, and the locks would
+// expire. The scheduler therefore limits the requests in flight, and reserves half of them for holders.
+//
+// Every request to the driver is part of a turn, in which one job, or all waiting jobs of one group, send their
+// requests one after the other. These turns are unrelated to those of a lock's queue. The zero value is ready to use.
 type scheduler struct {
 	mu      sync.Mutex
 	queue   []*job // in the order of arrival

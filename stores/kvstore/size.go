@@ -10,6 +10,10 @@ import (
 	"github.com/quorumlock/quorum/internal/model"
 )
 
+// This file keeps a lock within [MaxItemSize]. All holders and waiters of a key are in one item, and if readers filled
+// it to the last byte, a write that a holder needs could be too large. New owners are therefore rejected while there is
+// still room.
+
 // ErrFull means that a store rejected an acquisition because the key already has 1,000 holders and
 // waiters. It describes a single store, as in [quorum.Vote].
 var ErrFull = errors.New("the key has too many holders and waiters")

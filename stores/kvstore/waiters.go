@@ -11,8 +11,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// This file records which owner a key's watchers poll for. That is the latest one that is known to wait,
-// or else the last to have sent a request. Other owners stop waiting without notice, so they are not kept.
+// This file records which owner a key's watchers poll for, which determines how often they poll. Watch is told only the
+// key, so Acquire records the owner. Suppose that two calls wait for a slot, and the later one gives up. The polls must
+// continue for the earlier one, so the owner is the latest one that is known to wait, or else the last to have sent a
+// request. Other owners stop waiting without notice, so they are not kept.
 
 // waiter describes an owner's last request that waits for a key.
 type waiter struct {

@@ -12,6 +12,11 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// This file notifies waiters although a driver has no notifications. A watch polls its lock, and compares each version
+// with the previous one. If a release has given the first waiter a turn of 100 ms, the next poll finds that in the
+// queue, and reports it as [quorum.WakeTurn]. That waiter must therefore poll at least every 50 ms, whereas those
+// behind it can poll less often.
+
 const (
 	longestPoll     = time.Second            // for a waiter far back in the queue
 	longestUnqueued = 250 * time.Millisecond // for a waiter that is not in the queue

@@ -12,6 +12,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// This file keeps waiters from blocking the holder's writes. The queue is in the same item as the votes, so if 50
+// clients join it at once, each of their writes makes the holder's renewal conflict. A client whose write to the queue
+// has lost a conflict therefore yields: for a random time, which grows with each conflict, its waiters only read.
+
 // yieldPatience is how long a call waits for the end of a yield. After that it returns its rejection without
 // writing its entry, because a timeout would look like an outage, and a waiter cannot take its turn during a call.
 const yieldPatience = 100 * time.Millisecond

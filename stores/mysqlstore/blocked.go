@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// This file names the cause of a timeout if another session has locked the table. During a mysqldump without
+// --single-transaction, every write hangs, and its caller would see only "deadline exceeded". Halfway through its
+// timeout, a request therefore asks the server, on another connection, whether statements are waiting for such a lock.
+// If so, it fails slightly early, with an error that says so.
+
 const (
 	// waitingQuery finds a statement on the table that waits for a table lock or the global read lock. An
 	// account needs no privilege to see its own sessions.

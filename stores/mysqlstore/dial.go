@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// New connections can fail or hang while open ones work, as after a password rotation. A request then leaves its
-// dial, and takes another turn once a connection is idle. A dial in progress continues, so that a pool with slow
-// handshakes still grows.
+// This file lets a request use an open connection if a new one fails or hangs. Suppose that the password has changed,
+// and two releases overlap on a pool with one connection. The second dials and is rejected, which would leave its key
+// locked until the TTL ends. Instead, it leaves its dial, and takes another turn once a connection is idle. A dial in
+// progress continues, so that a pool with slow handshakes still grows.
 
 // idlePoll is the interval at which a request looks for an idle connection, whose return database/sql does not signal.
 const idlePoll = 5 * time.Millisecond

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file shrinks the pool to the connections that the server allows. With MAX_USER_CONNECTIONS 4, twelve of 16
+// concurrent requests would fail to log in. Each of them instead keeps its turn out of use for a few seconds, and
+// queues for another. The four open connections then serve all requests.
+
 const (
 	// withholdFor is how long the store does without a connection that the server has refused.
 	withholdFor = 3 * time.Second

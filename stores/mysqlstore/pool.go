@@ -28,8 +28,11 @@ const (
 	pingLimit = time.Second
 )
 
-// pool lends connections to requests. Closing a connection would not stop its statement on the server,
-// so a request whose caller has given up keeps its turn and its connection until the server responds.
+// pool lends connections to requests. A request first takes a turn, which is the right to use one connection.
+//
+// Closing a connection would not stop its statement on the server. While a backup locks the table, a client that
+// reconnected after each timeout would pile up waiting statements until the server had no connection left. A request
+// whose caller has given up therefore keeps its turn and its connection until the server responds.
 type pool struct {
 	db    *sql.DB
 	owned bool // Opener created db, so its sessions have known settings

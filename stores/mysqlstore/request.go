@@ -11,6 +11,12 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// This file sends a request as one batch of statements, which also shows whether the server is suitable. A write, its
+// row count, a read and the server's status share one round trip. The slower checks of the table and of replication are
+// called an inspection. They are added every few seconds, and whenever a connection turns out to lead to an unknown
+// server. After a failover, for example, the first read reports another identity, so it is repeated with an inspection
+// before its rows are used.
+
 // request is one attempt of [table.do]. Even without inspect, it inspects the server before it
 // returns rows from a connection whose server is not the known one.
 func (s *session) request(ctx context.Context, write, read string, inspect bool) (result, error) {

@@ -11,6 +11,10 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
+// This file identifies the server, and rejects one that could lose or hide a write unnoticed. A promoted replica may
+// lack a lock that the old primary granted a moment ago, and nothing in the table shows that. Every read therefore
+// reports the server's identity and start time as the epoch, and kvstore starts a quarantine when that changes.
+
 // Only MariaDB executes the comments /*M! */, and only MySQL executes /*!80000 */.
 const (
 	systemSchema    = "/*M! information_schema */ /*!80000 performance_schema */"

@@ -12,6 +12,10 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
+// This file keeps a holder's lock while the application uses every connection of a shared *sql.DB. With
+// SetMaxOpenConns(10) and ten long queries, a renewal would wait until the lock had expired. It opens a temporary
+// connection outside the pool instead. [pgxPool] has a similar mechanism.
+
 // overflow opens temporary connections while the application uses every connection of a *sql.DB.
 // database/sql does not expose its DSN, so the settings come from a connection of pgx's driver.
 type overflow struct {

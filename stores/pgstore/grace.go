@@ -9,9 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
-// This file lets a delivery test through a pooler finish its statement after a cancellation. Otherwise pgx closes
-// the connection and sends a cancel request, and PgBouncer 1.18 to 1.20 crashes with "server in bad state" if a
-// notification arrives at the same time. Debian 12 has version 1.18.
+// This file avoids a crash of PgBouncer 1.18 to 1.20 ("server in bad state"); Debian 12 has 1.18. Suppose that a waiter
+// gives up while the store sends a test notification through the pooler. pgx would send a cancel request, and PgBouncer
+// exits if a notification reaches a server connection that is being canceled. Such a statement therefore gets a short
+// time to finish.
 
 // maxGrace covers most round trips, and bounds the time by which a stalled statement delays Locker.Close.
 const maxGrace = 100 * time.Millisecond

@@ -1,5 +1,9 @@
 package pgstore
 
+// This file gives what Setup creates to the owner of the lock table. Suppose that a role with a lifetime of an hour, as
+// from Vault, adds a function after an upgrade. It would own that function, and PostgreSQL would then refuse to drop
+// the role.
+
 // tableOwnerSQL evaluates to the role that owns the lock table.
 const tableOwnerSQL = `(select relowner from pg_class where oid = to_regclass('SCHEMA.lock'))`
 

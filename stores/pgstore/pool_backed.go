@@ -10,8 +10,9 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// This file rejects a *sql.DB that draws on a pgx pool. It only returns connections to that pool instead of closing
-// them, so the store would keep renewing its locks on the old primary after a failover.
+// This file rejects a *sql.DB that draws on a pgx pool, as one from stdlib.OpenDBFromPool does. After a failover, the
+// store closes its connections to the old primary. Such a *sql.DB only returns them to the pgx pool and gets them back
+// later, so a holder would keep renewing on the old server while another client acquired the lock on the new one.
 
 var errPoolBacked = fmt.Errorf("%w: a *sql.DB from stdlib.OpenDBFromPool or GetPoolConnector cannot follow a failover; "+
 	"pass its pgx pool to pgstore.New instead", quorum.ErrUnsupported)

@@ -8,6 +8,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// This file keeps a call from timing out while it waits for one connection, although another would work. Suppose that a
+// release finds the only connection busy, so the pool dials, and the dial hangs. The busy connection is free 2 ms
+// later, but the pool keeps the release waiting for its dial. After a part of its timeout, the call therefore asks the
+// pool again, and uses whichever connection comes first.
+
 // checksPerTimeout limits how often a stalled call looks for an idle connection.
 const checksPerTimeout = 64
 

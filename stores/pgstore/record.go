@@ -119,8 +119,10 @@ func (s *Store) checkRecord(r *quorum.Request) error {
 	return nil
 }
 
-// position is how far a server had flushed its write-ahead log when it responded. A server
-// that later reports an earlier position was restored from a backup.
+// position is how far a server had flushed its write-ahead log when it responded. A restored snapshot looks like an
+// ordinary restart, although it may lack locks that are still held. Requests therefore carry the highest position that
+// the client has seen. If that is 0/5000 and the server is at 0/3000, the server has lost writes, and starts a
+// quarantine.
 type position struct {
 	server     string // system identifier and timeline
 	generation int64  // the number of data losses in the server's record

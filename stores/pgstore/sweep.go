@@ -8,9 +8,10 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// sweeper bounds the size of the lock table. For each row that this client may have
-// inserted, a later statement also deletes the idle rows in one page of the table. A page
-// holds several rows, so deletion overtakes insertion once pages average one idle row.
+// sweeper bounds the size of the lock table. A row outlasts its lock because it has the key's token counter, so a
+// program that locks each order once would leave a row for each. For each row that this client may have inserted, a
+// later statement also deletes the idle rows in one page of the table. A page holds several rows, so deletion overtakes
+// insertion once pages average one idle row.
 //
 // Pages are chosen at random. Unlike a cursor, that needs no coordination between
 // concurrent calls, and no memory in short-lived processes.

@@ -6,9 +6,11 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// The released functions take a new ticket from the server's clock, which may be behind the tickets
-// in the queue. Statements that may need a new ticket therefore call ticket_v3 first and pass its
-// result on. Without that function, locks work and only the order of waiters can suffer.
+// This file keeps waiters in order if the server's clock is behind their tickets. A ticket is the time at which a
+// waiter arrived, and may come from another store. If that store's clock is a second ahead, a ticket from this server's
+// clock would put a newcomer before those who arrived in the last second. A statement that may need a new ticket
+// therefore calls ticket_v3 first, and passes its result on. Without that function, locks work and only the order of
+// waiters can suffer.
 
 // needsTicket reports whether the server must choose a ticket for o.
 func (o *operation) needsTicket() bool {
