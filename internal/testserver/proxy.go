@@ -231,17 +231,18 @@ func (p *Proxy) serve(client net.Conn) {
 	var back sync.WaitGroup
 	back.Go(func() {
 		p.pass(client, server, 1, cold)
-		_ = client.Close()
+		p.close(client)
 	})
 	p.pass(server, client, 0, 0)
-	_ = server.Close()
+	p.close(server)
 	back.Wait()
 }
 
+// close holds the lock because a second Close does not wait for the first, so Cut could return too early.
 func (p *Proxy) close(c net.Conn) {
-	_ = c.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	_ = c.Close()
 	delete(p.conns, c)
 }
 
