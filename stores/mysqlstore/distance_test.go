@@ -36,6 +36,8 @@ func (s *distantServer) Connect(ctx context.Context) (driver.Conn, error) {
 	return &distantConn{server: s}, s.wait(ctx, 3)
 }
 
+func (c *distantConn) Ping(ctx context.Context) error { return c.server.wait(ctx, 1) }
+
 func TestDistantServerKeepsItsIdleConnection(t *testing.T) {
 	for _, roundTrip := range []time.Duration{100, 240, 300, 350, 450} {
 		synctest.Test(t, func(t *testing.T) {
@@ -58,7 +60,7 @@ func TestDistantServerKeepsItsIdleConnection(t *testing.T) {
 			}
 			_ = call() // may time out while it connects
 			for range 3 {
-				time.Sleep(connectionLifetime / 4)
+				time.Sleep(2 * trustWindow)
 				if err := call(); err != nil {
 					t.Errorf("with a round trip of %v: %v", server.roundTrip, err)
 				}

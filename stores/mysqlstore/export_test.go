@@ -27,7 +27,15 @@ func (s *Store) OpenIdleConnections(t *testing.T, n int) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+		_ = conn.Raw(func(raw any) error { s.table.uses.note(raw); return nil })
 	}
+}
+
+// AgeConnections makes all connections count as idle for a long time.
+func (s *Store) AgeConnections() {
+	s.table.uses.mu.Lock()
+	defer s.table.uses.mu.Unlock()
+	clear(s.table.uses.at)
 }
 
 // BusyTurns returns the number of turns that are in use or withheld.

@@ -4,98 +4,98 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// gateway can silently drop the connections that are open.
+// gateway silently drops the connections that have been idle for longer than its patience.
 type gateway struct {
 	driver.Connector
-	opened  atomic.Int32
-	dropped atomic.Int32 // the connections up to this number
+	patience      time.Duration
+	opened, pings atomic.Int32
 }
 
 type gatewayConn struct {
 	idleServer
 	gateway *gateway
-	number  int32
+	used    time.Time
 }
 
 func (g *gateway) Connect(context.Context) (driver.Conn, error) {
-	return &gatewayConn{gateway: g, number: g.opened.Add(1)}, nil
+	g.opened.Add(1)
+	return &gatewayConn{gateway: g, used: time.Now()}, nil
 }
 
-func (c *gatewayConn) Ping(ctx context.Context) error {
-	if c.number <= c.gateway.dropped.Load() {
+func (c *gatewayConn) roundTrip(ctx context.Context) error {
+	if time.Since(c.used) > c.gateway.patience {
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	time.Sleep(20 * time.Millisecond)
+	c.used = time.Now()
 	return nil
 }
 
-// IsValid is called after each use. Like the real driver's, a connection is invalid after a timeout.
-func (c *gatewayConn) IsValid() bool { return c.number > c.gateway.dropped.Load() }
-
-func ping(ctx context.Context, s *session) (result, error) {
-	return result{}, s.conn.(*gatewayConn).Ping(ctx)
+func (c *gatewayConn) Ping(ctx context.Context) error {
+	c.gateway.pings.Add(1)
+	return c.roundTrip(ctx)
 }
 
-func hang(ctx context.Context, _ *session) (result, error) {
-	<-ctx.Done()
-	return result{}, ctx.Err()
-}
-
-// callThrough returns a function that makes n concurrent requests through g, and counts those that fail.
-func callThrough(t *testing.T, g *gateway, owned bool) func(n int, request func(context.Context, *session) (result, error)) int32 {
+// callThrough returns a function that makes n concurrent requests through g.
+func callThrough(t *testing.T, g *gateway, owned bool) func(n int) {
 	table := &table{pool: newPool(sql.OpenDB(g), owned, maxConnections)}
 	table.db.SetMaxIdleConns(maxConnections)
 	t.Cleanup(func() { _, _ = table.close(), table.db.Close() })
-	return func(n int, request func(context.Context, *session) (result, error)) int32 {
+	return func(n int) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		var calls sync.WaitGroup
-		var failed atomic.Int32
+		errs := make(chan error, n)
 		for range n {
-			calls.Go(func() { // exits with ctx
-				if _, err := table.takeTurn(ctx, request); err != nil {
-					failed.Add(1)
-				}
-			})
+			go func() { // exits with ctx
+				_, err := table.withSession(ctx, func(ctx context.Context, s *session) (result, error) {
+					return result{}, s.conn.(*gatewayConn).roundTrip(ctx)
+				})
+				errs <- err
+			}()
 		}
-		calls.Wait()
-		synctest.Wait()
-		return failed.Load()
+		for range n {
+			if err := <-errs; err != nil {
+				t.Errorf("one of %d requests: %v", n, err)
+			}
+		}
 	}
 }
 
-// A holder would lose its lock if its renewal had to try each of them in turn.
-func TestSilentlyDroppedConnectionsCostOneRequest(t *testing.T) {
+func TestConnectionsThatWereDroppedWhileIdleCostNoRequest(t *testing.T) {
 	for _, owned := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			g := new(gateway)
-			call := callThrough(t, g, owned)
-			call(maxConnections, ping)
-			g.dropped.Store(g.opened.Load())
-			if failed := call(1, ping) + call(1, ping) + call(maxConnections, ping); failed != 1 {
-				t.Errorf("owned=%v: %d requests failed, want 1", owned, failed)
+			call := callThrough(t, &gateway{patience: trustWindow}, owned)
+			for _, n := range []int{1, 4, maxConnections} {
+				call(maxConnections)
+				time.Sleep(trustWindow + time.Second)
+				call(n)
 			}
+			for range 12 { // keeps only one connection alive
+				time.Sleep(time.Second)
+				call(1)
+			}
+			call(maxConnections)
 		})
 	}
 }
 
-func TestTimeoutLeavesTheWorkingConnectionsOfTheApplicationOpen(t *testing.T) {
+func TestOnlyAConnectionThatWasIdleIsTested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := new(gateway)
-		call := callThrough(t, g, false)
-		call(4, ping)
-		call(1, hang)
-		time.Sleep(2 * pingLimit)
-		if failed := call(3, ping); failed > 0 || g.opened.Load() != 4 {
-			t.Errorf("%d requests failed and %d connections were opened, want 0 and 4", failed, g.opened.Load())
+		g := &gateway{patience: time.Hour}
+		call := callThrough(t, g, true)
+		for _, pause := range []time.Duration{0, 0, trustWindow / 2, trustWindow, 0} {
+			time.Sleep(pause)
+			call(1)
+		}
+		if g.opened.Load() != 1 || g.pings.Load() != 1 {
+			t.Errorf("%d connections and %d pings, want 1 and 1", g.opened.Load(), g.pings.Load())
 		}
 	})
 }

@@ -15,21 +15,23 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// That is what a restart of the server or of a proxy does.
-func TestClosedIdleConnectionsCostNoWrite(t *testing.T) {
+func TestStaleIdleConnectionsCostNoWrite(t *testing.T) {
 	n, table := mariaDB.shared(t), newName()
 	t.Parallel()
-	proxy := testserver.NewProxy(t, n.Addr)
-	for name, s := range map[string]*mysqlstore.Store{
-		"DSN": open(t, at(proxy.Addr, table)+"&tls=skip-verify"), "*sql.DB": onPool(t, pool(t, proxy.Addr, "tls=skip-verify"), table),
-	} {
-		setUp(t, s).OpenIdleConnections(t, 4)
-		proxy.Cut()
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		if version, err := s.Driver().Put(ctx, "test."+newName(), []byte("1"), ""); version == "" || err != nil {
-			t.Errorf("%s: Put = %q, %v", name, version, err)
+	for name, fault := range map[string]func(*testserver.Proxy){"dropped": (*testserver.Proxy).DropExisting, "closed": (*testserver.Proxy).Cut} {
+		proxy := testserver.NewProxy(t, n.Addr)
+		for _, s := range []*mysqlstore.Store{
+			open(t, at(proxy.Addr, table)+"&tls=skip-verify"), onPool(t, pool(t, proxy.Addr, "tls=skip-verify"), table),
+		} {
+			setUp(t, s).OpenIdleConnections(t, 4)
+			fault(proxy)
+			s.AgeConnections()
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			if version, err := s.Driver().Put(ctx, "test."+newName(), []byte("1"), ""); version == "" || err != nil {
+				t.Errorf("%s: Put = %q, %v", name, version, err)
+			}
+			cancel()
 		}
-		cancel()
 	}
 }
 

@@ -16,16 +16,13 @@ import (
 const (
 	// maxConnections is the most that a store uses at a time, including those of abandoned requests.
 	maxConnections = 16
-	// connectionLifetime applies to an owned pool. It follows DNS changes, and precedes most idle timeouts
-	// of gateways. The driver's TCP keepalive prevents shorter ones, and it skips a connection that was closed.
+	// connectionLifetime applies to an owned pool. It follows DNS changes, and precedes most idle timeouts.
 	connectionLifetime = 3 * time.Minute
 	// drainLimit is how long a request keeps its connection after its caller has given up. It exceeds
 	// the server's waits for locks, which InnoDB ends up to a second late.
 	drainLimit = 3 * time.Second
 	// shortDrainLimit replaces it for one request if the server is silent and no connection is left.
 	shortDrainLimit = 500 * time.Millisecond
-	// pingLimit is the timeout of a ping.
-	pingLimit = time.Second
 )
 
 // pool lends connections to requests. A request first takes a turn, which is the right to use one connection.
@@ -50,6 +47,7 @@ type pool struct {
 	closing sync.Mutex // orders additions to running before the wait for it
 	running sync.WaitGroup
 
+	uses      lastUses
 	inUse     atomic.Int32              // counts the requests that have a connection
 	responses atomic.Uint64             // counts the requests that succeeded
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
@@ -145,7 +143,7 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && t.responses.Load() == responses && !recent(t.discarded.Load()) {
 		t.discarded.Store(new(time.Now()))
-		t.dropDeadIdle() // the network may have dropped them too
+		t.discardIdle() // the network may have dropped them too
 		if len(t.turns) == cap(t.turns) {
 			time.AfterFunc(shortDrainLimit, stop) // only a new connection can show that the server is reachable
 		}
@@ -156,11 +154,10 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 // run calls f on a connection. After most errors it closes the connection, which may be in a
 // transaction, have the store's settings or lead to a demoted primary.
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
-	conn, err := s.dial(ctx)
+	conn, err := s.connect(ctx)
 	if err != nil {
 		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
-	s.inUse.Add(1)
 	defer s.inUse.Add(-1)
 	defer conn.Close()
 	s.connected.Store(true)
@@ -169,10 +166,13 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 		if s.conn == nil {
 			return unsupported("the *sql.DB must use github.com/go-sql-driver/mysql")
 		}
+		began := time.Now()
 		r, err = f(ctx, s)
 		switch n := number(err); {
 		case err == nil:
 			s.responses.Add(1)
+			s.uses.note(raw)
+			s.uses.noteRoundTrip(time.Since(began))
 			return nil
 		case n == errLockWait:
 			s.blocked.Store(new(time.Now()))
@@ -206,23 +206,6 @@ func (p *pool) discardIdle() {
 		defer p.sizing.Unlock()
 		p.db.SetMaxIdleConns(0)
 		p.db.SetMaxIdleConns(p.maxIdle)
-	}
-}
-
-// dropDeadIdle is like discardIdle, but keeps those of the application's connections that respond to a ping.
-func (p *pool) dropDeadIdle() {
-	p.discardIdle()
-	p.closing.Lock()
-	defer p.closing.Unlock()
-	if p.owned || p.closed.Err() != nil {
-		return
-	}
-	for range p.db.Stats().Idle {
-		p.running.Go(func() { // exits after pingLimit, or when the store is closed
-			ctx, cancel := context.WithTimeout(p.closed, pingLimit)
-			defer cancel()
-			_ = p.db.PingContext(ctx) // the driver closes the connection after a failure
-		})
 	}
 }
 

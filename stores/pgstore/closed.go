@@ -2,31 +2,84 @@ package pgstore
 
 import (
 	"context"
-	"database/sql"
 	"database/sql/driver"
+	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/quorumlock/quorum"
 )
 
-// This file finds idle connections that the server or a proxy has closed. Suppose that PgBouncer restarts 100 ms
-// after a call. The pool pings only connections that have been idle for a second, and TCP accepts the next write, so
-// the next call would fail with an unknown outcome. However, the end of the stream is already pending on the socket,
-// and looking for it takes no round trip. A failed TCP keepalive shows in the same way.
+// This file handles idle connections that the server or a proxy has closed. A pool pings only those that
+// have been idle for a second. A statement moves to another connection only if it was certainly not sent.
 
-// isOpen reports whether c is still open. Pending input may also be a notification, so a ping decides.
-// pgx closes a connection whose ping fails.
-func isOpen(ctx context.Context, c *pgx.Conn) bool {
-	return !hasInput(c.PgConn().Conn()) || c.Ping(ctx) == nil
+// errClosed means that a statement was not sent, and that the pool will not reuse its connection.
+var errClosed = errors.New("the connection was closed")
+
+// maxClosed limits the closed connections that one call skips.
+const maxClosed = 100
+
+// skipClosed calls try, which takes a connection from the pool, until that connection is open.
+func skipClosed(ctx context.Context, try func() error) error {
+	err := try()
+	for n := 0; n < maxClosed && errors.Is(err, errClosed) && ctx.Err() == nil; n++ {
+		err = try()
+	}
+	return err
 }
 
-// dropIfClosed removes c from its pool if it is a closed connection of pgx's driver, and reports whether it was.
-func dropIfClosed(ctx context.Context, c *sql.Conn) bool {
+// ifOpen calls send, which runs a statement on c, unless c is closed.
+func (c pgxConn) ifOpen(ctx context.Context, send func() error) error {
+	if err := checkOpen(ctx, c.Conn); err != nil {
+		c.discard()
+		return unsent(ctx, err)
+	}
+	err := send()
+	if pgconn.SafeToRetry(err) { // pgx closes a connection after a failed write
+		return unsent(ctx, err)
+	}
+	return err
+}
+
+// ifOpen is like [pgxConn.ifOpen]. The stdlib driver returns ErrBadConn only if it has sent nothing, but other
+// drivers may also return it later.
+func (c sqlConn) ifOpen(ctx context.Context, send func() error) error {
+	if !c.pgx {
+		return send()
+	}
 	err := c.Raw(func(raw any) error {
-		if std, ok := raw.(*stdlib.Conn); ok && !isOpen(ctx, std.Conn()) {
-			return driver.ErrBadConn
+		if std, ok := raw.(*stdlib.Conn); ok {
+			return checkOpen(ctx, std.Conn())
 		}
 		return nil
 	})
-	return err != nil
+	if err != nil {
+		c.discard()
+		return unsent(ctx, err)
+	}
+	if err = send(); pgconn.SafeToRetry(err) || errors.Is(err, driver.ErrBadConn) {
+		return unsent(ctx, err)
+	}
+	return err
+}
+
+// checkOpen returns an error if the peer has closed c. Over TCP the next write would still succeed, and its
+// statement would have an unknown outcome. Input may also be a notification, so a ping decides.
+func checkOpen(ctx context.Context, c *pgx.Conn) error {
+	if !hasInput(c.PgConn().Conn()) {
+		return nil
+	}
+	return c.Ping(ctx)
+}
+
+// unsent returns the error of a statement that was not sent. A timeout is not errClosed, because each
+// repetition would get a new one.
+func unsent(ctx context.Context, cause error) error {
+	if err := ctx.Err(); err != nil {
+		return quorum.Undelivered(err)
+	}
+	return quorum.Undelivered(fmt.Errorf("%w: %w", errClosed, cause))
 }

@@ -4,5 +4,5 @@ package pgstore
 
 import "net"
 
-// hasInput cannot inspect a socket on this system, so only the pool's own ping reveals a closed connection.
+// hasInput cannot inspect a socket on this system, so only a failed write reveals a closed connection.
 func hasInput(net.Conn) bool { return false }

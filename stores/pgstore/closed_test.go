@@ -133,7 +133,7 @@ func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return &faultyConn{Conn: c, faults: f}, nil
 }
 
-func TestFailedStatementIsNotRepeated(t *testing.T) {
+func TestOnlyAnUnsentStatementIsRepeated(t *testing.T) {
 	t.Parallel()
 	for kind, open := range map[string]func(t *testing.T, config *pgxpool.Config, schema string) (*pgstore.Store, error){
 		"pgx pool": func(t *testing.T, config *pgxpool.Config, schema string) (*pgstore.Store, error) {
@@ -151,11 +151,12 @@ func TestFailedStatementIsNotRepeated(t *testing.T) {
 		},
 	} {
 		for name, test := range map[string]struct {
-			failWrites, failReads int32
-			want                  quorum.Outcome
+			failWrites, failReads, statements int32
+			want                              quorum.Outcome
 		}{
-			"a write fails":      {failWrites: 1, want: quorum.OutcomeUndelivered},
-			"a response is lost": {failReads: 1, want: quorum.OutcomeUnknown},
+			"a write fails":      {failWrites: 1, statements: 2, want: quorum.OutcomeGranted},
+			"all writes fail":    {failWrites: 1000, statements: 1 + pgstore.MaxClosed, want: quorum.OutcomeUndelivered},
+			"a response is lost": {failReads: 1, statements: 1, want: quorum.OutcomeUnknown},
 		} {
 			t.Run(kind+"/"+name, func(t *testing.T) {
 				_, schema, admin := fresh(t)
@@ -172,10 +173,9 @@ func TestFailedStatementIsNotRepeated(t *testing.T) {
 				f.failReads.Store(test.failReads)
 				_, err = s.Extend(t.Context(), r)
 				wantOutcome(t, err, test.want)
-				if n := f.statements.Load(); n != 1 {
-					t.Errorf("the store tried to send %d statements, want 1", n)
+				if n := f.statements.Load(); n != test.statements {
+					t.Errorf("the store tried to send %d statements, want %d", n, test.statements)
 				}
-				acceptance.MustExtend(t, s, r)
 			})
 		}
 	}

@@ -30,7 +30,7 @@ type database interface {
 	reset()
 }
 
-// conn is a connection for one call.
+// conn is a connection for one call. If it is closed before a statement is sent, row and script return errClosed.
 type conn interface {
 	row(ctx context.Context, q query) error
 	// script runs statements without arguments in one transaction.
@@ -141,10 +141,6 @@ func (p *pgxPool) conn(ctx context.Context) (conn, error) {
 		c, err := p.pool.Acquire(attempt)
 		expired := attempt.Err() != nil
 		cancel()
-		if err == nil && !isOpen(ctx, c.Conn()) {
-			c.Release()
-			continue
-		}
 		if err == nil {
 			p.stalled.Store(false)
 			return pgxConn{c.Conn(), c.Release}, nil
@@ -243,11 +239,15 @@ type pgxConn struct {
 	release func()
 }
 
-func (c pgxConn) row(ctx context.Context, q query) error { return queryRow(ctx, c.Conn, q) }
+func (c pgxConn) row(ctx context.Context, q query) error {
+	return c.ifOpen(ctx, func() error { return queryRow(ctx, c.Conn, q) })
+}
 
 func (c pgxConn) script(ctx context.Context, text string) error {
-	_, err := c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
-	return err
+	return c.ifOpen(ctx, func() error {
+		_, err := c.Exec(ctx, text, pgx.QueryExecModeSimpleProtocol)
+		return err
+	})
 }
 
 func (c pgxConn) discard() { closeWithTimeout(c.Conn) }
@@ -323,7 +323,7 @@ func (c sqlConn) row(ctx context.Context, q query) error {
 	if c.pgx {
 		q.args = append([]any{pgx.QueryExecModeExec}, q.args...) // see queryRow
 	}
-	return c.QueryRowContext(ctx, q.text, q.args...).Scan(q.into...)
+	return c.ifOpen(ctx, func() error { return c.QueryRowContext(ctx, q.text, q.args...).Scan(q.into...) })
 }
 
 func (c sqlConn) script(ctx context.Context, text string) error {
@@ -331,8 +331,10 @@ func (c sqlConn) script(ctx context.Context, text string) error {
 	if c.pgx {
 		args = []any{pgx.QueryExecModeSimpleProtocol}
 	}
-	_, err := c.ExecContext(ctx, text, args...)
-	return err
+	return c.ifOpen(ctx, func() error {
+		_, err := c.ExecContext(ctx, text, args...)
+		return err
+	})
 }
 
 func (c sqlConn) discard() { _ = c.Raw(func(any) error { return driver.ErrBadConn }) }

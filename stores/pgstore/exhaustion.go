@@ -67,9 +67,6 @@ func (d sqlDB) conn(ctx context.Context) (conn, error) {
 
 func (d sqlDB) connFromPool(ctx context.Context) (conn, error) {
 	c, err := d.checkedRequest(ctx)
-	for err == nil && dropIfClosed(ctx, c) {
-		c, err = d.checkedRequest(ctx)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -42,6 +42,15 @@ func (s *Store) Setup(ctx context.Context) error {
 func (s *Store) setup(ctx context.Context) (locks bool, err error) {
 	s.setupMu.Lock()
 	defer s.setupMu.Unlock()
+	err = skipClosed(ctx, func() (err error) {
+		locks, err = s.setupOnce(ctx)
+		return err
+	})
+	return locks, err
+}
+
+// setupOnce is setup on one connection. It installs only what is missing, so it can be repeated.
+func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 	c, err := s.connect(ctx, 0)
 	if err != nil {
 		return false, s.setupError(quorum.Undelivered(err))
