@@ -6,7 +6,13 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
+
+// This file computes the pauses after a throttled request or a conflicting write. Suppose that 50 waiters poll a
+// DynamoDB table that has too little capacity. If they retried at once, they would use all of it, and the holder could
+// not renew. Waiters therefore pause for up to seconds, and holders only briefly.
 
 const (
 	// A backoff outlasts the throttling by briefBackoff plus the throttling's duration, but at most by
@@ -87,19 +93,10 @@ func partOfTimeLeft(ctx context.Context, n, limit time.Duration) time.Duration {
 // pause waits for a random time below limit, and leaves at least half of ctx's time.
 func pause(ctx context.Context, limit time.Duration) error {
 	limit = partOfTimeLeft(ctx, 2, limit)
-	if limit <= 0 {
-		return nil
+	if limit > 0 && !delay.Sleep(ctx, randomBelow(limit)) {
+		return ctx.Err()
 	}
-	return sleep(ctx, randomBelow(limit))
+	return nil
 }
 
 func randomBelow(limit time.Duration) time.Duration { return rand.N(max(limit, 1)) }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

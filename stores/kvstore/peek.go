@@ -5,8 +5,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request"
 )
+
+// This file makes polls cheaper for a [costlyReader]. On MongoDB, a read on which a decision may depend takes three
+// requests and a replicated write. A waiter that polls every 10 ms only needs to know whether the lock has changed, so
+// most of its polls are peeks: single requests, whose result may be outdated or uncommitted.
 
 // peekWindow is how long polls may peek after a view was requested. A peek does not show whether the
 // server is still the primary, and updates neither the record nor the time.
@@ -54,7 +59,7 @@ func (s *Store) peek(ctx context.Context, p costlyReader, key string, others []*
 	}
 	// An idle process on Linux rounds a sleep up to milliseconds, which would make peeks slower than fast reads.
 	rest := (readTime - s.config.Clock.Now().Sub(began)).Round(time.Millisecond)
-	_ = sleep(ctx, rest)           // the result is still usable after a timeout
+	delay.Sleep(ctx, rest)         // the result is still usable after a timeout
 	for i, other := range others { // each handles the rare cases in a poll of its own
 		if e, err := s.parseLock(other.key, items[1+i]); err == nil && !e.lock.draft && !s.conflicts(e, knownOfOthers[i]) {
 			s.remember(e)
