@@ -15,6 +15,9 @@ func (b *backend) newValueOperation(op, key string, writer *Lease, edit func(str
 	})
 	if writer != nil {
 		machine.StartAfter(writer.lastWrite.Load())
+		if last := writer.lastValue.Load(); last != nil && op == opSetValue { // the other edits depend on what they find
+			machine.SkipRead(*last)
+		}
 	}
 	// During a change of MaxTTL, other clients may quarantine a store for only the lower value.
 	limit := min(b.locker.defaults.releaseLimit, b.ttlLimit()/2)
