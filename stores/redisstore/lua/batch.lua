@@ -12,7 +12,7 @@ for i = 1, #opcodes do
   local verb, vote = sub(opcodes, i, i), KEYS[k]
   local reply = not changed[vote] and fast[verb](k, ARGV[i + 1])
   if reply then changed[vote] = true end
-  if reply and verb == 'r' then released[#released + 1] = vote end
+  if reply and verb == 'r' then released[#released + 1], reply = vote, '1' end -- concat would format a number
   replies[i] = reply or ''
   k = k + (verb == 'a' and 3 or 2)
 end

@@ -13,8 +13,12 @@
 local got = call('MGET', unpack(KEYS)) -- indexed like KEYS
 local steady = false -- the record needs no change: no quarantine, and no new step is due
 local start, lowest, full, highest_floor -- initial counter, lowest allowed token, first token of the next step
-local now_text
-local ttl_seen, end_text -- the last TTL and its expiry time, which the calls of a batch usually share
+-- %d is several times cheaper than %.0f, but overflows on a 32-bit server.
+local INTEGER = fmt('%d', 4294967296) == '4294967296' and '%d' or '%.0f'
+-- The calls of a batch usually differ only in their lock and owner, so each keeps its results for the next.
+local ttl_seen, end_text -- fast_extend: the last TTL and its expiry time
+local terms_seen, terms_attempt, terms_floor, terms_ticket, terms_times, terms_label -- fast_acquire: the last terms
+local unexpired -- fast_release: the last expiry time that was in the future
 if got[1] and find(got[1], RECORD_HEAD, 1, true) == 1 then
   local step, moved, base = match(got[1], '^(%d+) (%d+) (%d+) 0 %d$', #RECORD_HEAD + 1)
   if step then

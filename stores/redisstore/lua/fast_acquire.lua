@@ -1,27 +1,23 @@
 -- Grants or repairs an exclusive vote on a free lock. If the server's memory is full, the first
 -- write fails without effect, and the full script returns the error.
 repeat
-  local ways = sub(packed, 1, 3) -- kind, mode and wait kind
+  local ways, terms = sub(packed, 1, 3), sub(packed, 36) -- kind, mode and wait kind; what follows the owner
   if got[k] or ways ~= 'nwt' and ways ~= 'nwn' and ways ~= 'nwm' and ways ~= 'rwn' then break end
-  local at, ttl, least, ticket = match(packed, '^%d+() (%d+) (%d+) ?(%d*)', 37) -- the attempt starts at offset 37
+  if terms ~= terms_seen then
+    local attempt, ttl, least, ticket = match(terms, '^ (%d+) (%d+) (%d+) ?(%d*)')
+    local now_text = fmt(INTEGER, now)
+    terms_seen, terms_attempt, terms_floor = terms, attempt, least + 0
+    terms_ticket = ticket == '' and '' or ' ' .. (ticket == '0' and now_text or ticket)
+    terms_times, terms_label = ' ' .. fmt(INTEGER, now + ttl) .. ' ' .. now_text .. ' ', sub(terms, find(terms, '\n', 1, true) + 1)
+  end
   local number, previous, tomb = start, 'u', got[k + 2]
-  if got[k + 1] then
-    number, previous = tonumber((match(got[k + 1], '^(%d+) [wr]$'))), 'r'
-  end
-  if not number or tomb and (tonumber(tomb) or TOKEN_LIMIT) >= sub(packed, 37, at - 1) + 0 then break end
-  least = least + 0
-  local given = ways == 'rwn' and least or max(number + 1, least, lowest)
-  if least > highest_floor or given < number or given >= full then break end
-  now_text = now_text or fmt('%.0f', now)
-  if ttl ~= ttl_seen then ttl_seen, end_text = ttl, fmt('%.0f', now + ttl) end
-  local token = fmt('%.0f', given)
+  if got[k + 1] then number, previous = match(got[k + 1], '^(%d+) [wr]$'), 'r' end
+  if not number or tomb and (tonumber(tomb) or TOKEN_LIMIT) >= terms_attempt + 0 then break end
+  number = number + 0 -- tonumber would parse it twice
+  local given = ways == 'rwn' and terms_floor or max(number + 1, terms_floor, lowest)
+  if terms_floor > highest_floor or given < number or given >= full then break end
+  local token = fmt(INTEGER, given)
   if redis.pcall('SET', KEYS[k + 1], token .. ' w', 'PX', KEY_LIFE).err then break end
-  call('SET', KEYS[k], 'w ' .. sub(packed, 4, at - 1) .. ' ' .. token .. ' ' .. end_text .. ' ' .. now_text .. ' ' .. previous .. ' '
-    .. sub(packed, find(packed, '\n', at, true) + 1), 'PX', KEY_LIFE)
-  reply = token .. ' ' .. previous
-  if ticket == '0' then
-    reply = reply .. ' ' .. now_text
-  elseif ticket ~= '' then
-    reply = reply .. ' ' .. ticket
-  end
+  call('SET', KEYS[k], 'w ' .. sub(packed, 4, 36) .. terms_attempt .. ' ' .. token .. terms_times .. previous .. ' ' .. terms_label, 'PX', KEY_LIFE)
+  reply = token .. ' ' .. previous .. terms_ticket
 until true

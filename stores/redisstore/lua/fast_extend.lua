@@ -11,7 +11,7 @@ repeat
   if least + 0 > token + 0 then token = least end
   if least + 0 > highest_floor or token + 0 >= full or number >= full then break end
   if ends + 0 < now + ttl then
-    if ttl ~= ttl_seen then ttl_seen, end_text = ttl, fmt('%.0f', now + ttl) end
+    if ttl ~= ttl_seen then ttl_seen, end_text = ttl, fmt(INTEGER, now + ttl) end
     ends = end_text
   end
   local raised = token .. ' w'

@@ -10,7 +10,7 @@
 --   RECORD_HEAD    the prefix of a record for this run and only this configuration
 --
 -- Times are microseconds on the server's clock. Numbers stay below 2^53 and are formatted with
--- %.0f, which is exact; Lua's default conversion keeps only 14 digits.
+-- %.0f or %d, which are exact; Lua's default conversion keeps only 14 digits.
 local call, match, sub, find, fmt = redis.call, string.match, string.sub, string.find, string.format
 local floor, max, min = math.floor, math.max, math.min
 local STEP_TOKENS = 67108864       -- tokens in a step, 2^26
