@@ -28,20 +28,13 @@ func (s *Store) discoverSlots(ctx context.Context) error {
 	return err
 }
 
-// loadFirstSlots makes attempts until one completes. Lock requests wait for it to return, so the
-// interruption of the remaining queries cannot affect them.
-func (s *Store) loadFirstSlots(ctx context.Context) (err error) {
+// loadFirstSlots makes attempts until one completes.
+func (s *Store) loadFirstSlots(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	attempt := s.loadSlotsBriefly
 	if s.closer != nil { // only the store's own client has a seedHook
-		queries := newSeedQueries(s.cluster.Options().Addrs, s.loadSlots)
-		defer func() {
-			if err == nil {
-				queries.interrupt()
-			}
-		}()
-		attempt = queries.attempt
+		attempt = newSeedQueries(s.cluster.Options().Addrs, s.loadSlots).attempt
 	}
 	for ctx.Err() == nil {
 		if abandoned, err := attempt(ctx); !abandoned { // a failed attempt has tried every seed

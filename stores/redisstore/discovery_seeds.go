@@ -2,8 +2,6 @@ package redisstore
 
 import (
 	"context"
-	"net"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -18,8 +16,8 @@ const (
 
 // seedQueries lets a query for the slot map outlast the attempt that sent it, and gives its response
 // to a later attempt. A silent seed therefore costs seedInterval, and a distant one is not interrupted.
-// Queries that are still pending when the discovery succeeds close their connections. After a cancellation,
-// they return them to the pool, so that the next discovery needs no handshake.
+// A query that outlasts the discovery returns its connection to the pool, so that a discovery that follows a
+// cancellation needs no handshake.
 //
 // go-redis still interprets the response and does all reloads. Its option ClusterSlots would instead turn
 // off the reloads from nodes other than the seeds, and the completion of addresses without a host or port.
@@ -30,8 +28,7 @@ type seedQueries struct {
 	untried  map[string]bool // the seeds that have had no query
 	queries  map[seedQueryID]*seedQuery
 	finished chan *seedQuery
-	unread   *seedQuery  // finished, but not yet given to go-redis
-	unneeded atomic.Bool // set by interrupt, and read by the goroutines of the queries
+	unread   *seedQuery // finished, but not yet given to go-redis
 }
 
 // seedQueryID includes the command, because go-redis falls back from CLUSTER SHARDS to CLUSTER SLOTS.
@@ -39,7 +36,6 @@ type seedQueryID struct{ addr, command string }
 
 type seedQuery struct {
 	id    seedQueryID
-	seed  *seedHook
 	conn  *redis.Conn // reserves a connection of the seed's pool until Close
 	cmd   redis.Cmder
 	ended time.Time // zero until cmd has the result
@@ -83,7 +79,7 @@ func (s *seedQueries) result(ctx context.Context, seed *seedHook, cmd redis.Cmde
 	switch {
 	case s.unread != nil:
 	case q == nil || q.worthRepeating():
-		q = &seedQuery{id: id, seed: seed, conn: seed.node.Conn(), cmd: cmd.Clone()}
+		q = &seedQuery{id: id, conn: seed.node.Conn(), cmd: cmd.Clone()}
 		s.start(ctx, q)
 		s.await(ctx)
 	case q.ended.IsZero() && len(s.untried) == 0:
@@ -101,32 +97,18 @@ func (s *seedQueries) result(ctx context.Context, seed *seedHook, cmd redis.Cmde
 func (s *seedQueries) start(ctx context.Context, q *seedQuery) {
 	s.queries[q.id] = q
 	delete(s.untried, q.id.addr)
-	go func() { // ends with a response, interrupt, the deadline of ctx or Close
+	go func() { // ends with a response, the read timeout, the deadline of ctx or Close
 		// After a cancellation, go-redis would finish the dial and add the connection to the pool.
 		deadline, _ := ctx.Deadline()
 		detached, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 		defer cancel()
-		err := q.conn.Process(detached, q.cmd)
+		_ = q.conn.Process(detached, q.cmd) // cmd records the error
 		select {
 		case s.finished <- q:
 		case <-ctx.Done():
-			if s.unneeded.Load() && responded(err) { // go-redis discards the connection after any other result
-				_ = q.conn.Do(detached, "ping", unwritable{}) // see closeIdleConnections
-			}
 			_ = q.conn.Close()
 		}
 	}()
-}
-
-// interrupt makes the pending queries time out if they are waiting for a response. go-redis does not
-// reveal which socket a query uses, so a seed that was dialed more than once keeps its normal timeout.
-func (s *seedQueries) interrupt() {
-	s.unneeded.Store(true)
-	for _, q := range s.queries {
-		if socket := q.seed.socket.Load(); q.ended.IsZero() && socket != nil && q.seed.dials.Load() == 1 {
-			_ = (*socket).SetReadDeadline(time.Now())
-		}
-	}
 }
 
 // await waits up to seedInterval for the result of any query. A query that times out is dropped, so that
@@ -155,22 +137,9 @@ type seedInterceptor func(seed *seedHook, cmd redis.Cmder) (redis.Cmder, error)
 type seedInterceptorKey struct{}
 
 // seedHook passes a node's queries for the slot map to the seedInterceptor of their context, if any.
-type seedHook struct {
-	node   *redis.Client
-	dials  atomic.Int64             // including those in progress
-	socket atomic.Pointer[net.Conn] // the result of the latest dial
-}
+type seedHook struct{ node *redis.Client }
 
-func (h *seedHook) DialHook(next redis.DialHook) redis.DialHook {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		h.dials.Add(1)
-		socket, err := next(ctx, network, addr)
-		if err == nil {
-			h.socket.Store(&socket)
-		}
-		return socket, err
-	}
-}
+func (*seedHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (*seedHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next

@@ -4,6 +4,7 @@ package redisstore_test
 
 import (
 	"context"
+	"runtime/pprof"
 	"strconv"
 	"strings"
 	"testing"
@@ -39,41 +40,30 @@ func TestNewClusterClient(t *testing.T) {
 }
 
 // The test is not parallel, because it replaces the logger of go-redis.
-func TestClusterClientDisconnectsFromUnneededSeeds(t *testing.T) {
-	node := testserver.RedisCluster(t, 1, 0, testserver.RedisTLS(), testserver.RedisConfig("user slots on >secret +@all -cluster +cluster|slots"))[0]
+func TestCloseEndsTheQueryOfASilentSeed(t *testing.T) {
+	node := testserver.RedisCluster(t, 1, 0)[0]
 	log := &printed{}
 	redis.SetLogger(log)
 	t.Cleanup(logging.Enable)
-	for name, test := range map[string]struct {
-		prefix, addr, options string
-		frozen                bool
-	}{
-		"slow":                   {prefix: "redis+cluster://", addr: node.Addr},
-		"frozen":                 {prefix: "redis+cluster://", addr: node.Addr, frozen: true},
-		"without CLUSTER SHARDS": {prefix: "redis+cluster://slots:secret@", addr: node.Addr},
-		"still being dialed":     {prefix: "rediss+cluster://", addr: node.TLSAddr, options: "&skip_verify=true"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			first, late := silentSeed(t, test.addr), silentSeed(t, test.addr)
-			first.Delay(100 * time.Millisecond)           // lets the other query start to read
-			unneeded := testserver.NewProxy(t, late.Addr) // a silent proxy does not notice a disconnect
-			s := fromDSN(t, test.prefix+first.Addr+"?addr="+unneeded.Addr+patient+test.options)
-			done := make(chan error, 1)
-			go func() { done <- redisstore.DiscoverSlots(t.Context(), s) }() // ends with the call
-			await(t, "both queries", func() bool { return first.Traffic().RoundTrips > 0 && late.Traffic().RoundTrips > 0 })
-			first.Resume()
-			if err := <-done; err != nil {
-				t.Fatal(err)
-			}
-			if !test.frozen {
-				late.Resume()
-			}
-			acceptance.Poll(t, redisstore.LoadTimeout*3/4, "the unneeded connection to close", func() bool { return unneeded.OpenConnections() == 0 })
-			if open, dialed := first.OpenConnections(), first.Traffic().Connections; open != 1 || dialed != 1 {
-				t.Errorf("the seed that responded has %d of %d connections open, want 1 of 1", open, dialed)
-			}
-		})
+	first, silent := silentSeed(t, node.Addr), silentSeed(t, node.Addr)
+	s := fromDSN(t, clusterDSN(first.Addr+","+silent.Addr)+patient)
+	done := make(chan error, 1)
+	go func() { done <- redisstore.DiscoverSlots(t.Context(), s) }() // ends with the call
+	await(t, "both queries", func() bool { return first.Traffic().RoundTrips > 0 && silent.Traffic().RoundTrips > 0 })
+	first.Resume()
+	if err := <-done; err != nil {
+		t.Fatal(err)
 	}
+	querying := func() bool {
+		var stacks strings.Builder
+		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+		return strings.Contains(stacks.String(), "(*seedQueries).start")
+	}
+	if !querying() {
+		t.Fatal("the query of the silent seed is not pending")
+	}
+	_ = s.Close()
+	acceptance.Poll(t, redisstore.LoadTimeout*3/4, "the query to end", func() bool { return !querying() })
 	if n := log.lines.Load(); n > 0 {
 		t.Errorf("go-redis logged %d lines, want none", n)
 	}
