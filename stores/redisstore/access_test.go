@@ -66,7 +66,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 		switch without {
 		case "on", ">secret", "resetchannels": // the user itself
 			continue
-		case "+blpop", "+rpush": // only for speed; see TestStoreStopsLingeringAtObstacle
+		case "+blpop", "+rpush": // only for speed; see TestStoreStopsLingeringWhereItCannotWork
 			continue
 		case "+watch": // only for clients of custom types
 			continue

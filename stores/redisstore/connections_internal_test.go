@@ -9,17 +9,17 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-func TestOneStallIsOneStrike(t *testing.T) {
+func TestOneStallCountsAsOneFailure(t *testing.T) {
 	var support lingerSupport
 	beforeStall := time.Now().Add(-time.Second)
-	for range 2 * maxStrikes {
-		support.strike(obstacleHeldUp, beforeStall)
+	for range 2 * maxFailures {
+		support.noteFailure(causeHeldUp, beforeStall)
 	}
 	if support.pausing() {
 		t.Error("requests that failed together have paused the fast handover")
 	}
-	for range maxStrikes - 1 {
-		support.strike(obstacleHeldUp, time.Now())
+	for range maxFailures - 1 {
+		support.noteFailure(causeHeldUp, time.Now())
 	}
 	if !support.pausing() {
 		t.Error("consecutive failures have not paused the fast handover")

@@ -142,8 +142,8 @@ func Lingering(s *Store) int {
 	return len(s.lingering.busy)
 }
 
-// ExpireLines makes s behave as if no request had lingered for a long time.
-func ExpireLines(s *Store) {
+// ExpireBlockingConns makes s behave as if no request had lingered for a long time.
+func ExpireBlockingConns(s *Store) {
 	s.lingering.mu.Lock()
 	defer s.lingering.mu.Unlock()
 	for _, n := range s.lingering.idle {
@@ -154,8 +154,8 @@ func ExpireLines(s *Store) {
 // Client returns the client of a store on a single server.
 func Client(s *Store) *redis.Client { return s.client.(*redis.Client) }
 
-// IdleLines returns the number of lines that s keeps for later requests.
-func IdleLines(s *Store) int {
+// IdleBlockingConns returns the number of lines that s keeps for later requests.
+func IdleBlockingConns(s *Store) int {
 	s.lingering.mu.Lock()
 	defer s.lingering.mu.Unlock()
 	return len(s.lingering.idle)

@@ -72,7 +72,7 @@ func TestFastHandoverTakesTwoConnectionsAndGivesThemBack(t *testing.T) {
 			c.wantNoDelay(s, "third")
 			during := c.connections()
 			finish()
-			redisstore.ExpireLines(s)
+			redisstore.ExpireBlockingConns(s)
 			await(t, "two connections to be closed or returned to the pool", func() bool {
 				if own == nil {
 					return c.connections() <= during-2
@@ -99,8 +99,8 @@ func TestHealthyServerFailsNoCommand(t *testing.T) {
 	}))
 	s := store(t, own)
 	c.blockTwo(s)()
-	redisstore.ExpireLines(s)
-	await(t, "the lines to expire", func() bool { return redisstore.IdleLines(s) == 0 })
+	redisstore.ExpireBlockingConns(s)
+	await(t, "the connections to expire", func() bool { return redisstore.IdleBlockingConns(s) == 0 })
 	_ = s.Close()
 }
 
@@ -194,7 +194,7 @@ func TestStoreFromSentinelDSNLingers(t *testing.T) {
 	c.wantHandover(fromDSN(t, "redis+sentinel://"+sentinel.Addr+"/main?read_timeout=1h"), "k")
 }
 
-func TestRequestDoesNotAwaitASlowLine(t *testing.T) {
+func TestRequestDoesNotAwaitASlowConnection(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
 	own, resume := c.client(redis.Options{}), make(chan struct{})

@@ -20,73 +20,73 @@ type lingering struct {
 	goroutines sync.WaitGroup
 
 	mu     sync.Mutex
-	busy   map[*line]string // for each line in use, the digest of its request's owner
-	idle   []*line          // the most recently used is last
+	busy   map[*blockingConn]string // for each line in use, the digest of its request's owner
+	idle   []*blockingConn          // the most recently used is last
 	closed bool
 	ended  chan struct{} // closed when all goroutines have ended after stop
 }
 
 // take returns a line for a request, or nil if the store is closed or has no room for another. The
 // caller must pass it to start or put.
-func (l *lingering) take(scripts *scriptSet, digest string) *line {
+func (l *lingering) take(scripts *scriptSet, digest string) *blockingConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed || !l.reserveConnection() {
 		return nil
 	}
-	n := l.takeIdle(scripts)
-	if n == nil {
-		n = l.newLine()
+	conn := l.takeIdle(scripts)
+	if conn == nil {
+		conn = l.newConn()
 	}
-	n.turn = make(chan struct{}, 1)
-	l.busy[n] = digest
+	conn.turn = make(chan struct{}, 1)
+	l.busy[conn] = digest
 	l.goroutines.Add(1)
-	return n
+	return conn
 }
 
 // takeIdle removes and returns an idle line that is not outdated, or nil. The caller holds mu.
-func (l *lingering) takeIdle(scripts *scriptSet) *line {
+func (l *lingering) takeIdle(scripts *scriptSet) *blockingConn {
 	for len(l.idle) > 0 {
 		last := len(l.idle) - 1
-		n := l.idle[last]
+		conn := l.idle[last]
 		l.idle = slices.Delete(l.idle, last, last+1)
-		n.expiry.Stop()
-		if !n.outdatedBy(scripts) {
-			return n
+		conn.expiry.Stop()
+		if !conn.outdatedBy(scripts) {
+			return conn
 		}
-		l.discard(n)
+		l.discard(conn)
 	}
 	return nil
 }
 
 // put ends the use of a line, and keeps it for a while if it works.
-func (l *lingering) put(n *line) {
+func (l *lingering) put(conn *blockingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.goroutines.Done()
-	delete(l.busy, n)
+	delete(l.busy, conn)
 	l.unreserveConnection()
-	if l.closed || n.scripts == nil {
-		l.discard(n)
+	if l.closed || conn.scripts == nil {
+		l.discard(conn)
 		return
 	}
-	l.idle = append(l.idle, n)
-	n.expiry = time.AfterFunc(l.lineTimeout(), func() { l.expire(n) }) // ends without waiting for the server
+	l.idle = append(l.idle, conn)
+	conn.expiry = time.AfterFunc(l.idleTimeout(), func() { l.expire(conn) }) // ends without waiting for the server
 }
 
 // expire discards a line if it is still idle.
-func (l *lingering) expire(n *line) {
+func (l *lingering) expire(conn *blockingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := slices.Index(l.idle, n); i >= 0 {
+	if i := slices.Index(l.idle, conn); i >= 0 {
 		l.idle = slices.Delete(l.idle, i, i+1)
-		l.discard(n)
+		l.discard(conn)
 	}
 }
 
 // start calls use on another goroutine, because go-redis does not interrupt a read when ctx is
 // canceled, and then puts the line back. The channel receives an error if use did not return.
-func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use func(context.Context)) <-chan error {
+func (l *lingering) start(ctx context.Context, conn *blockingConn, limit time.Duration, use func(context.Context)) <-chan error {
 	done := make(chan error, 1)
 	go func() { // ends with the response or a timeout, which stop brings forward
 		err := errAborted
@@ -94,7 +94,7 @@ func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use
 			if p := recover(); p != nil {
 				err = fmt.Errorf("the client panicked: %v", p)
 			}
-			l.put(n)
+			l.put(conn)
 			done <- err
 		}()
 		ctx, cancel := request.Bound(ctx, limit)
@@ -109,16 +109,16 @@ func (l *lingering) start(ctx context.Context, n *line, limit time.Duration, use
 func (l *lingering) onTurn(digest string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for n, owner := range l.busy {
-		if owner == digest && len(n.turn) == 0 {
-			n.turn <- struct{}{}
+	for conn, owner := range l.busy {
+		if owner == digest && len(conn.turn) == 0 {
+			conn.turn <- struct{}{}
 		}
 	}
 }
 
 // awaitRing waits until the store must ring a request's bell. It returns false if the server has
 // responded first.
-func (l *lingering) awaitRing(ctx context.Context, delay time.Duration, turn, responded <-chan struct{}) bool {
+func (l *lingering) waitUntilPushIsDue(ctx context.Context, delay time.Duration, turn, responded <-chan struct{}) bool {
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
@@ -150,13 +150,13 @@ func (l *lingering) stop() {
 	}
 	l.closed, l.ended = true, make(chan struct{})
 	close(l.closing)
-	for _, n := range l.idle {
-		n.expiry.Stop()
-		l.discard(n)
+	for _, conn := range l.idle {
+		conn.expiry.Stop()
+		l.discard(conn)
 	}
 	l.idle = nil
-	for n := range l.busy {
-		l.discard(n)
+	for conn := range l.busy {
+		l.discard(conn)
 	}
 	go func() { // ends with the last request
 		l.goroutines.Wait()

@@ -94,7 +94,7 @@ func wantHint(t *testing.T, s *redisstore.Store, text string) {
 	}
 }
 
-func TestStoreStopsLingeringAtObstacle(t *testing.T) {
+func TestStoreStopsLingeringWhereItCannotWork(t *testing.T) {
 	t.Parallel()
 	user := redis.Options{Username: "locks", Password: "secret"}
 	for name, test := range map[string]struct {
@@ -186,7 +186,7 @@ func TestHandoverHintProbesTheServer(t *testing.T) {
 }
 
 // The BLPOP of a probe times out if the server stalls until the bell has expired.
-func TestStalledProbeIsNoObstacle(t *testing.T) {
+func TestStalledProbeCausesNoPause(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
 	own := c.client(redis.Options{})

@@ -133,7 +133,7 @@ func TestLingeringKeysExpireAndAreNoLocks(t *testing.T) {
 }
 
 // The waiter's connection is gone, so nothing pops or deletes the bell that the release rings.
-func TestBellOfDisconnectedWaiterExpires(t *testing.T) {
+func TestWakeListOfDisconnectedWaiterExpires(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
 	own := c.client(redis.Options{})
@@ -146,7 +146,7 @@ func TestBellOfDisconnectedWaiterExpires(t *testing.T) {
 	c.awaitBlocked(0)
 	mustRelease(t, c.holder, held)
 	if life := c.admin.PTTL(t.Context(), "{quorum}:bell:"+waiter.Owner.Hex()+":k").Val(); life == -1 {
-		t.Error("the bell never expires")
+		t.Error("the list never expires")
 	}
 }
 
@@ -259,7 +259,7 @@ func TestCancellationAndCloseEndLingering(t *testing.T) {
 }
 
 // The releasing client publishes the turn without ringing the bell.
-func TestWaiterRingsIfReleaserCannot(t *testing.T) {
+func TestWaiterPushesIfReleaserCannot(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user old on >secret ~* &* +@all -rpush -blpop"))
 	c.holder = store(t, c.client(redis.Options{Username: "old", Password: "secret"}))

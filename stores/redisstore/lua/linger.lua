@@ -5,13 +5,13 @@
 --   ARGV[1]  the owner
 --   ARGV[2]  how long the bell stays armed, in milliseconds, or 0 to ring it
 if not KEYS[1] then return redis.error_reply('EMPTY cached') end -- see prelude.lua
-local call, turns, line, armed, bell = redis.call, KEYS[2], KEYS[3], KEYS[4], KEYS[5]
+local call, turns, line, marker, list = redis.call, KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local owner, life = ARGV[1], ARGV[2]
 local awaits_turn = life ~= '0' and call('HGET', line, owner) and not call('ZSCORE', turns, owner)
 if awaits_turn then
-  call('SET', armed, 1, 'PX', life)
+  call('SET', marker, 1, 'PX', life)
 else
-  call('RPUSH', bell, 1)
-  call('PEXPIRE', bell, 1000)
+  call('RPUSH', list, 1)
+  call('PEXPIRE', list, 1000)
 end
 return 1

@@ -109,11 +109,11 @@ local function queue()
   end
 
   -- ring lets the server execute a waiter's lingering request, if it has one; see linger.lua.
-  local function ring(who)
+  local function unblock(who)
     if call('DEL', other('armed:' .. who)) == 0 then return end
-    local bell = other('bell:' .. who)
-    redis.pcall('RPUSH', bell, 1) -- if the ACL forbids it, the waiter rings when it is notified
-    call('PEXPIRE', bell, 1000)
+    local list = other('bell:' .. who)
+    redis.pcall('RPUSH', list, 1) -- if the ACL forbids it, the waiter rings when it is notified
+    call('PEXPIRE', list, 1000)
   end
 
   -- skip_readers returns how many waiters at the front need no visit, and whether the requesting
@@ -164,7 +164,7 @@ local function queue()
       else
         stays_in = notify(channel, fmt('turn %s %.0f', who, number)) ~= 0
         if stays_in then
-          ring(who)
+          unblock(who)
           given, notified = true, true
           call('ZADD', turns, fmt('%.0f', now + c), who)
         end
