@@ -17,7 +17,7 @@ local start, lowest, full, highest_floor -- initial counter, lowest allowed toke
 local INTEGER = fmt('%d', 4294967296) == '4294967296' and '%d' or '%.0f'
 -- The calls of a batch usually differ only in their lock and owner, so each keeps its results for the next.
 local ttl_seen, end_text -- fast_extend: the last TTL and its expiry time
-local terms_seen, terms_attempt, terms_floor, terms_ticket, terms_times, terms_label -- fast_acquire: the last terms
+local terms_seen, terms_attempt, terms_floor, terms_ticket, terms_times, terms_label -- fast_acquire: its last argument
 local unexpired -- fast_release: the last expiry time that was in the future
 if got[1] and find(got[1], RECORD_HEAD, 1, true) == 1 then
   local step, moved, base = match(got[1], '^(%d+) (%d+) (%d+) 0 %d$', #RECORD_HEAD + 1)

@@ -1,7 +1,7 @@
 -- Grants or repairs an exclusive vote on a free lock. If the server's memory is full, the first
 -- write fails without effect, and the full script returns the error.
 repeat
-  local ways, terms = sub(packed, 1, 3), sub(packed, 36) -- kind, mode and wait kind; what follows the owner
+  local ways, terms = sub(packed, 1, 3), sub(packed, 36) -- kind, mode and wait kind; the fields after the owner
   if got[k] or ways ~= 'nwt' and ways ~= 'nwn' and ways ~= 'nwm' and ways ~= 'rwn' then break end
   if terms ~= terms_seen then
     local attempt, ttl, least, ticket = match(terms, '^ (%d+) (%d+) (%d+) ?(%d*)')
@@ -18,6 +18,7 @@ repeat
   if terms_floor > highest_floor or given < number or given >= full then break end
   local token = fmt(INTEGER, given)
   if redis.pcall('SET', KEYS[k + 1], token .. ' w', 'PX', KEY_LIFE).err then break end
-  call('SET', KEYS[k], 'w ' .. sub(packed, 4, 36) .. terms_attempt .. ' ' .. token .. terms_times .. previous .. ' ' .. terms_label, 'PX', KEY_LIFE)
+  local vote = 'w ' .. sub(packed, 4, 36) .. terms_attempt .. ' ' .. token .. terms_times .. previous .. ' ' .. terms_label
+  call('SET', KEYS[k], vote, 'PX', KEY_LIFE)
   reply = token .. ' ' .. previous .. terms_ticket
 until true
