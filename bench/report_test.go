@@ -31,6 +31,7 @@ type section struct {
 
 var sections = []section{
 	{"redis", redisComparison},
+	{"features", featureCosts},
 	{"distant", distantServer},
 	{"simultaneous", simultaneousAttempts},
 	{"postgresql", postgresBackend.compare},

@@ -64,7 +64,7 @@ func (s *servers) locker(options ...quorum.Option) *quorum.Locker {
 	s.tb.Helper()
 	var dsns []string
 	for i, addr := range s.addrs {
-		dsns = append(dsns, fmt.Sprintf("redis://%s?name=node%d", addr, i))
+		dsns = append(dsns, fmt.Sprintf("redis://%s?name=node%d&allow_volatile=true", addr, i))
 	}
 	set, err := quorum.Open(s.tb.Context(), dsns, redisstore.Opener())
 	if err != nil {
