@@ -8,6 +8,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// This file detects a load balancer in front of independent servers. If one client's connection reaches server A and
+// another's reaches B, both can be granted the same lock, and neither sees an error.
+
 // addressSamples is the number of connections that AddressProblem opens. It misses a balancer that
 // chooses one of two servers at random about once in 2,000 times.
 const addressSamples = 16

@@ -14,6 +14,10 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// Starting a script and reading the clock and the store's record cost the server more than the lock's own commands.
+// This file therefore combines the calls of a pipeline into one script call. For example, 20 acquisitions and 10
+// releases of different locks become one EVALSHA, whose reply has 30 lines.
+
 // scriptBatch is a group of calls executed by one run of lua/batch.lua. The script reads the
 // clock, the record and all keys once, which at least halves the server's cost. It handles only
 // calls that qualify for the fast path; the others have no effect and are resent individually.

@@ -104,7 +104,7 @@ var callPool = sync.Pool{New: func() any { return &call{} }}
 
 // command returns the call's own command.
 func (c *call) command(ctx context.Context) redis.Cmder {
-	if c.verb == linger { // ringNow has prepared it
+	if c.verb == linger { // pushNow has prepared it
 		return &c.cmd
 	}
 	keys := c.paramCount // plus the record's key, minus the packed argument

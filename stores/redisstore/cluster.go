@@ -12,6 +12,10 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
+// This file routes requests in a Redis Cluster. The store's scripts are specific to one server process, so each request
+// must go to the node for which they were loaded. For example, after a slot has moved from A to B, A responds with
+// MOVED. The call fails and the slot map is reloaded, and a later call loads scripts for B.
+
 // nodeOf returns the node that serves a partition. Requests use the node's own client,
 // because the cluster client follows redirects and retries. An outdated slot map is safe:
 // the node responds with MOVED.

@@ -16,6 +16,16 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
+// This file keeps calls off connections that are dead or lead to the wrong server.
+//
+// Gateways drop idle connections silently. For example, a job that locks once an hour would send its Acquire into a
+// dropped connection and time out. After a period without responses, the store therefore tests its connections before
+// it uses them; see [trust].
+//
+// After a failover, open connections still lead to the former primary, which may keep accepting writes while new
+// clients reach its successor. The store therefore checks regularly which server a new connection reaches, and closes
+// its idle connections after a change; see [node.checkAddress].
+
 // trustWindow is how long after the last response connections are used without a test. Servers,
 // load balancers and NATs drop idle connections, often silently, and a call on such a connection
 // is lost.

@@ -8,9 +8,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// discoverSlots waits until the client has its first slot map. go-redis tries its seeds, the configured
-// addresses, one by one in random order, so a silent one can use up the whole call. Concurrent attempts
-// would share one load, so a slow attempt is abandoned, and the next one probably starts with another seed.
+// This file loads a Cluster client's first slot map, which says which node serves each key. go-redis queries its seeds,
+// the configured addresses, one by one in random order. If one of three seeds accepts connections but never responds, a
+// third of all new clients would spend their whole first call waiting for it. The store therefore abandons a slow
+// attempt and starts another, which probably begins with another seed.
+
+// discoverSlots waits until the client has its first slot map. It makes one attempt at a time, because go-redis
+// would let concurrent attempts share one load.
 func (s *Store) discoverSlots(ctx context.Context) error {
 	if s.discovered.Load() || len(s.cluster.Options().Addrs) < 2 {
 		return nil

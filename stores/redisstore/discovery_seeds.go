@@ -7,6 +7,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// This file speeds up the search for a Cluster's first slot map (see discovery.go) on a client that the store owns. A
+// client cannot tell a silent seed, or configured address, from a distant one: a short timeout would fail on distant
+// seeds, and a long one would stall on a silent seed. Queries therefore overlap. For example, if A has not responded
+// after 50 ms, its query stays open and B is queried too. A hook gives go-redis the response that arrives first, when
+// it next asks that seed.
+
 const (
 	// seedInterval is how long a seed has to respond before the next one is queried as well.
 	seedInterval = 50 * time.Millisecond

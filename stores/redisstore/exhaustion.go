@@ -8,6 +8,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// This file protects renewals from an application that shares its client with the store. For example, ten workers that
+// wait in BLPOP fill a pool of ten connections, so a renewal would get none and the lock would expire. go-redis has a
+// second pool for pipelines, so the store then sends even a single call as a pipeline.
+
 // exhausted reports whether every connection of the client's main pool is in use, and whether
 // pipelines have a separate pool.
 func exhausted(client redis.UniversalClient) (full, pipelinePool bool) {

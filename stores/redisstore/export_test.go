@@ -130,7 +130,7 @@ func Idle(s *Store) { s.single.batcher.trust.lastResponse.Store(0) }
 // Demote makes s behave as if its address had moved to another server.
 func Demote(s *Store) { s.single.lastUsed.Load().demoted.Store(true) }
 
-// EndLingerPause makes s behave as if its pause after an obstacle to lingering had elapsed.
+// EndLingerPause makes s behave as if its pause of the fast handover had elapsed.
 func EndLingerPause(s *Store) {
 	s.support.paused.Store(&lingerPause{hint: s.support.hint()})
 }
@@ -154,7 +154,7 @@ func ExpireBlockingConns(s *Store) {
 // Client returns the client of a store on a single server.
 func Client(s *Store) *redis.Client { return s.client.(*redis.Client) }
 
-// IdleBlockingConns returns the number of lines that s keeps for later requests.
+// IdleBlockingConns returns the number of blocking connections that s keeps for later requests.
 func IdleBlockingConns(s *Store) int {
 	s.lingering.mu.Lock()
 	defer s.lingering.mu.Unlock()

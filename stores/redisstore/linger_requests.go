@@ -12,7 +12,12 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
-// lingering tracks the requests of a store that wait in the server, each on its own line.
+// This file manages the lifetime of lingering requests, which wait in the server behind a BLPOP (see linger.go).
+// go-redis cannot interrupt such a read, so each request runs on a goroutine that can outlast its caller. For example,
+// if the caller's context is canceled, the caller returns immediately, while the goroutine ends the BLPOP with a push,
+// reads the response and keeps the connection for the next request. Close waits for those goroutines.
+
+// lingering tracks the requests of a store that wait in the server, each on its own connection.
 type lingering struct {
 	client     *redis.Client // nil if no request can linger
 	owned      bool          // the store owns the client
@@ -20,13 +25,13 @@ type lingering struct {
 	goroutines sync.WaitGroup
 
 	mu     sync.Mutex
-	busy   map[*blockingConn]string // for each line in use, the digest of its request's owner
+	busy   map[*blockingConn]string // for each connection in use, the digest of its request's owner
 	idle   []*blockingConn          // the most recently used is last
 	closed bool
 	ended  chan struct{} // closed when all goroutines have ended after stop
 }
 
-// take returns a line for a request, or nil if the store is closed or has no room for another. The
+// take returns a connection for a request, or nil if the store is closed or has no room for another. The
 // caller must pass it to start or put.
 func (l *lingering) take(scripts *scriptSet, digest string) *blockingConn {
 	l.mu.Lock()
@@ -44,7 +49,7 @@ func (l *lingering) take(scripts *scriptSet, digest string) *blockingConn {
 	return conn
 }
 
-// takeIdle removes and returns an idle line that is not outdated, or nil. The caller holds mu.
+// takeIdle removes and returns an idle connection that is not outdated, or nil. The caller holds mu.
 func (l *lingering) takeIdle(scripts *scriptSet) *blockingConn {
 	for len(l.idle) > 0 {
 		last := len(l.idle) - 1
@@ -59,7 +64,7 @@ func (l *lingering) takeIdle(scripts *scriptSet) *blockingConn {
 	return nil
 }
 
-// put ends the use of a line, and keeps it for a while if it works.
+// put ends the use of a connection, and keeps it for a while if it works.
 func (l *lingering) put(conn *blockingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,7 +79,7 @@ func (l *lingering) put(conn *blockingConn) {
 	conn.expiry = time.AfterFunc(l.idleTimeout(), func() { l.expire(conn) }) // ends without waiting for the server
 }
 
-// expire discards a line if it is still idle.
+// expire discards a connection if it is still idle.
 func (l *lingering) expire(conn *blockingConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +90,7 @@ func (l *lingering) expire(conn *blockingConn) {
 }
 
 // start calls use on another goroutine, because go-redis does not interrupt a read when ctx is
-// canceled, and then puts the line back. The channel receives an error if use did not return.
+// canceled, and then puts the connection back. The channel receives an error if use did not return.
 func (l *lingering) start(ctx context.Context, conn *blockingConn, limit time.Duration, use func(context.Context)) <-chan error {
 	done := make(chan error, 1)
 	go func() { // ends with the response or a timeout, which stop brings forward
@@ -116,7 +121,7 @@ func (l *lingering) onTurn(digest string) {
 	}
 }
 
-// awaitRing waits until the store must ring a request's bell. It returns false if the server has
+// waitUntilPushIsDue waits until the store must end a request's BLPOP itself. It returns false if the server has
 // responded first.
 func (l *lingering) waitUntilPushIsDue(ctx context.Context, delay time.Duration, turn, responded <-chan struct{}) bool {
 	timer := time.NewTimer(delay)
@@ -141,7 +146,7 @@ func (l *lingering) waitUntilPushIsDue(ctx context.Context, delay time.Duration,
 	}
 }
 
-// stop ends the delay of every request, closes the store's own lines, and keeps later ones from lingering.
+// stop ends the delay of every request, closes the store's own connections, and keeps later ones from lingering.
 func (l *lingering) stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

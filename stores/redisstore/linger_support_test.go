@@ -165,7 +165,7 @@ func TestStoreStopsLingeringBehindMultiplexingProxy(t *testing.T) {
 		return send()
 	}))
 	await(t, "the store to stop lingering", func() bool {
-		waiter.Owner = owner() // a late ring would end the next request of the same owner
+		waiter.Owner = owner() // a late push would end the next request of the same owner
 		for _, linger := range []time.Duration{0, 10 * time.Millisecond} {
 			waiter.Linger = linger
 			_, err := s.Acquire(t.Context(), waiter)
@@ -176,7 +176,7 @@ func TestStoreStopsLingeringBehindMultiplexingProxy(t *testing.T) {
 	wantHint(t, s, "multiplexing proxy")
 }
 
-// quorum doctor never waits for a lock, so no request finds the obstacle.
+// quorum doctor never waits for a lock, so no request finds the cause.
 func TestHandoverHintProbesTheServer(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, withoutCommand("BLPOP"))
@@ -185,7 +185,7 @@ func TestHandoverHintProbesTheServer(t *testing.T) {
 	wantHint(t, s, "rejects BLPOP")
 }
 
-// The BLPOP of a probe times out if the server stalls until the bell has expired.
+// The BLPOP of a probe times out if the server stalls until the list has expired.
 func TestStalledProbeCausesNoPause(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)

@@ -132,7 +132,7 @@ func TestLingeringKeysExpireAndAreNoLocks(t *testing.T) {
 	}
 }
 
-// The waiter's connection is gone, so nothing pops or deletes the bell that the release rings.
+// The waiter's connection is gone, so nothing pops or deletes the list that the release pushes onto.
 func TestWakeListOfDisconnectedWaiterExpires(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
@@ -258,7 +258,7 @@ func TestCancellationAndCloseEndLingering(t *testing.T) {
 	c.wantNoDelay(s, "after Close")
 }
 
-// The releasing client publishes the turn without ringing the bell.
+// The releasing client publishes the turn without pushing onto the waiter's list.
 func TestWaiterPushesIfReleaserCannot(t *testing.T) {
 	t.Parallel()
 	c := newContest(t, testserver.RedisConfig("user old on >secret ~* &* +@all -rpush -blpop"))

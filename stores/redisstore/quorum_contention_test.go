@@ -44,8 +44,8 @@ func (p prompt) Limits() quorum.Limits {
 }
 
 // Workers in four processes contend for one lock. They must be served in request order, with few
-// scripts per node: one each to join the queue, acquire and release. Lingering adds one to arm the
-// bell. If a loaded machine prolongs the hold, it adds two more: the ring and the rejected request.
+// scripts per node: one each to join the queue, acquire and release. Lingering adds one to register the
+// waiter. If a loaded machine prolongs the hold, it adds two more: the push and the rejected request.
 func TestFairnessAcrossProcesses(t *testing.T) {
 	for _, row := range []struct {
 		name                    string

@@ -16,6 +16,11 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// This file reads and changes the store's record, which holds its quarantine and an upper bound of its fencing tokens;
+// see lua/record.lua. The Locker expects one record per store, but a Cluster has one for each partition, or group of
+// keys. For example, a failover of one node quarantines only that node's partitions. The functions here query all
+// records and combine the replies.
+
 // recordReply is a script's reply for one record. It is zero if a read-only script found no record.
 type recordReply struct {
 	fields

@@ -21,6 +21,14 @@ import (
 	"github.com/quorumlock/quorum/internal/request"
 )
 
+// This file assembles the Lua scripts and loads them into the server. It also detects restarts, which matter because a
+// restarted server may have forgotten a vote and would grant the same lock again.
+//
+// Each script contains the run ID of the server process. After a restart, the client's next EVALSHA fails with
+// NOSCRIPT. The client reads the new run ID, loads scripts that contain it and repeats the call. The new script finds
+// another run ID in the stored record, or no record, and starts a quarantine, in which the server grants nothing until
+// all earlier votes have expired.
+
 // verb is a store operation. Every verb except watch has a script.
 type verb int
 

@@ -12,14 +12,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// Clients with [VoteAfterRestart] use separate keys. If one process sets that option and another does not, both can
+// hold the lock "job" without any error. This file detects that and warns about it.
+
 // unguardedSuffix is appended to the prefix by [VoteAfterRestart].
 const unguardedSuffix = "-unguarded"
 
 // recordInterval is the longest time for which requests leave a record unchanged: two steps.
 const recordInterval = 10 * time.Minute
 
-// splitCheck detects clients that disagree about [VoteAfterRestart], and so do not exclude each other.
-// It reads the record of the other prefix, which its clients keep up to date.
+// splitCheck reads the record of the other prefix, which its clients keep up to date.
 type splitCheck struct {
 	advice string
 	record string      // the key of the other prefix's record; in a cluster, that of its first partition

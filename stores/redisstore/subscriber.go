@@ -16,6 +16,11 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
+// This file receives the messages that tell waiters when to try again, so that they need not poll. For example, a
+// release publishes "turn OWNER", and the subscriber passes that to the watchers of the lock. Redis does not keep
+// messages for a client that is disconnected, so after a reconnect every watcher is told that its lock may have
+// changed.
+
 // subscriber multiplexes a store's watches over one connection and one receiving goroutine. Both
 // end about a second after the last watch, or on close.
 type subscriber struct {

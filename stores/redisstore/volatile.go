@@ -9,6 +9,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// This file finds out whether a crash would lose lock values. For example, a server that only writes snapshots restarts
+// without the record of a job that completed a minute earlier, so the job would run again. The store reads the server's
+// settings along with requests for values, and the Locker rejects writes that would reach only such servers.
+
 // AllowVolatile permits lock values and [quorum.Locker.Once] on a server that has neither an append-only
 // file nor a replica. After a crash, values can then be missing or stale, and completed jobs can run again.
 func AllowVolatile() Option {

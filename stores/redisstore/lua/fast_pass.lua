@@ -35,7 +35,7 @@ repeat
   call('DEL', KEYS[2], turns)
   call('ZADD', turns, fmt('%.0f', now + claim), head)
   call('PEXPIRE', turns, KEY_LIFE)
-  if call('DEL', tag .. 'armed:' .. head .. name) == 1 then -- see ring in queue.lua
+  if call('DEL', tag .. 'armed:' .. head .. name) == 1 then -- see unblock in queue.lua
     redis.pcall('RPUSH', tag .. 'bell:' .. head .. name, 1)
     call('PEXPIRE', tag .. 'bell:' .. head .. name, 1000)
   end

@@ -1,4 +1,4 @@
--- The queue of a lock. docs/waiting.md explains its rules, and package internal/model implements
+-- The queue of a lock. docs/design/README.md explains its rules, and package internal/model implements
 -- them in Go. Its keys exist only while the counter's waiter flag is set:
 --   queue  sorted set of OWNERs by ticket, which orders waiters by (ticket, OWNER)
 --   stay   sorted set of OWNERs by the expiry of their entries
@@ -108,11 +108,11 @@ local function queue()
     return CLUSTER and 1 or received
   end
 
-  -- ring lets the server execute a waiter's lingering request, if it has one; see linger.lua.
+  -- unblock lets the server execute a waiter's lingering request, if it has one; see linger.lua.
   local function unblock(who)
     if call('DEL', other('armed:' .. who)) == 0 then return end
     local list = other('bell:' .. who)
-    redis.pcall('RPUSH', list, 1) -- if the ACL forbids it, the waiter rings when it is notified
+    redis.pcall('RPUSH', list, 1) -- if the ACL forbids it, the waiter pushes when it is notified
     call('PEXPIRE', list, 1000)
   end
 
