@@ -10,6 +10,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// Every client that finds an incomplete store starts to recover it. With 100 clients, the other stores would be scanned
+// and every value copied 100 times. The first client therefore writes a claim into the recovering store, and the others
+// wait. The claim expires, so another client takes over if the first one crashes.
+
 // claim tells other clients that one client is performing a recovery task: the scans or the copy. It is
 // advisory, because concurrent recoveries are safe.
 type claim struct {

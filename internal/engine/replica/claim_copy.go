@@ -10,6 +10,11 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// This file decides which client copies values to a store that has lost them, so that not all clients repeat the work.
+// One client holds a [claim] and renews it whenever it saves its progress, and the others wait. They take over if it
+// expires, or if the claimant is a poor choice: for example, a client in another region needs 100 ms for each request,
+// while a local one needs 1 ms.
+
 // A client takes over a copy if the claimant's round trip exceeds slowFactor times its own plus slowMargin.
 const slowFactor, slowMargin = 4, 20 * time.Millisecond
 

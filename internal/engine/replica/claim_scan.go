@@ -9,6 +9,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core"
 )
 
+// Before a store that lost data may vote again, a client scans the token counters of the other stores, so that the
+// store issues only higher tokens. With a million keys, a scan by each of 100 clients would overload those stores. This
+// file lets one client [claim] the scans while the others wait.
+
 // ClaimScan claims the scans that end a quarantine of a store, and returns false if this client should
 // leave them to another. It returns true if the store cannot record the claim or the wait.
 //

@@ -8,6 +8,10 @@ import (
 	"github.com/quorumlock/quorum/internal/core/register"
 )
 
+// The clients that recover a store's values do not know each other, and any of them may exit at any time. They share
+// their state through a record in the recovering store. For example, a client that has copied all keys up to "m" saves
+// that there, and the next client continues after "m".
+
 // RecordKey is the reserved key under which each store keeps its own recovery record. The record is
 // stored as a value with the zero version, so it is never copied to another store.
 const RecordKey = "#recovery"

@@ -11,6 +11,11 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
+// This file decides when the stores may drop a value. A value never expires, but a deleted one should free its entry,
+// and a deletion cannot simply remove it. For example, if A and B remove a value while C is down, a later read of B and
+// C would return it again. A deletion is therefore an empty value with a newer version, which starts to expire only
+// when every store has it.
+
 const (
 	// forever is the retention of a value, because stores need a time at which to drop it.
 	forever = 100 * 365 * 24 * time.Hour

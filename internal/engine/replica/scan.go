@@ -8,9 +8,13 @@ import (
 	"slices"
 )
 
-// scan is the progress of a restoration, which copies values from source stores to target stores. It
-// proceeds in rounds, each of which lists the next page of every source and copies those keys in sorted
-// order. The scan is saved in the targets, so no client has to list all keys before it can make progress.
+// This file lists the keys that must be copied to a store that has lost its values. Listing a million keys can take
+// longer than a short-lived client runs, so the listing must be resumable. Stores return pages in different orders, so
+// the position consists of one cursor per store. For example, one client copies the first page of A and of C and saves
+// both cursors, and the next client continues with the second pages.
+
+// scan is the progress of a copy from source stores to target stores, and is saved in the targets. It proceeds in
+// rounds, each of which lists the next page of every source and copies those keys in sorted order.
 type scan struct {
 	Round int `json:"round"` // saved as zero until a value has been found
 	// Cursors has the start of the current page of each source, by sourceID. All keys of the earlier

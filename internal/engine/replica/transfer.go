@@ -10,6 +10,13 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
+// This file preserves values through a membership change. For example, when the set A, B, C becomes B, C, D, a value
+// that only A and B have would be missing from the new quorum C, D. [Set.Transfer] copies it before the new set is
+// used.
+//
+// A change also raises the stores' fencing tokens. To a store, such a raise is the same as the end of a quarantine, so
+// it reports its values as incomplete afterwards. [Set.KeepComplete] undoes that for a store that has lost nothing.
+
 // ErrNoDestination means that there are values, but too few of the new stores support them.
 var ErrNoDestination = errors.New("too few of the new stores support values")
 
