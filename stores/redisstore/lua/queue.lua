@@ -1,4 +1,4 @@
--- The queue of a lock. docs/waiting.md explains its rules, and package internal/model implements
+-- The queue of a lock. docs/design/README.md explains its rules, and package internal/model implements
 -- them in Go. Its keys exist only while the counter's waiter flag is set:
 --   queue  sorted set of OWNERs by ticket, which orders waiters by (ticket, OWNER)
 --   stay   sorted set of OWNERs by the expiry of their entries
@@ -108,12 +108,12 @@ local function queue()
     return CLUSTER and 1 or received
   end
 
-  -- ring lets the server execute a waiter's lingering request, if it has one; see linger.lua.
-  local function ring(who)
+  -- unblock lets the server execute a waiter's lingering request, if it has one; see linger.lua.
+  local function unblock(who)
     if call('DEL', other('armed:' .. who)) == 0 then return end
-    local bell = other('bell:' .. who)
-    redis.pcall('RPUSH', bell, 1) -- if the ACL forbids it, the waiter rings when it is notified
-    call('PEXPIRE', bell, 1000)
+    local list = other('bell:' .. who)
+    redis.pcall('RPUSH', list, 1) -- if the ACL forbids it, the waiter pushes when it is notified
+    call('PEXPIRE', list, 1000)
   end
 
   -- skip_readers returns how many waiters at the front need no visit, and whether the requesting
@@ -164,7 +164,7 @@ local function queue()
       else
         stays_in = notify(channel, fmt('turn %s %.0f', who, number)) ~= 0
         if stays_in then
-          ring(who)
+          unblock(who)
           given, notified = true, true
           call('ZADD', turns, fmt('%.0f', now + c), who)
         end
