@@ -324,7 +324,7 @@ func ExampleLease_Marshal() {
 func renewForAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var renewals atomic.Int64
-		store := memstore.New("memory", memstore.WithClock(clock.Go()))
+		store := memstore.New("memory")
 		locks, err := quorum.New(store, quorum.TTL(15*time.Second), quorum.WithClock(clock.Go()),
 			quorum.Observe(func(e quorum.Event) {
 				if e.Kind == quorum.EventRenewed {

@@ -10,12 +10,13 @@ import (
 )
 
 // NewLocker returns a Locker for testing code that takes locks. New and freshly erased stores vote
-// immediately. When the test ends, the Locker is closed and its locks are released.
+// immediately. When the test ends, the Locker is closed and its locks are released. It follows the
+// clock of a testing/synctest bubble.
 //
 //	locks := storetest.NewLocker(t, memstore.New("test"))
 func NewLocker(t testing.TB, s quorum.Store, options ...quorum.Option) *quorum.Locker {
 	t.Helper()
-	l, err := quorum.New(s, options...)
+	l, err := quorum.New(s, append([]quorum.Option{quorum.WithClock(clock.Go())}, options...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,12 +27,12 @@ func NewLocker(t testing.TB, s quorum.Store, options ...quorum.Option) *quorum.L
 	return l
 }
 
-// Servers returns n in-memory stores, at most 26, that follow the clock of a testing/synctest
-// bubble. The test's simulated processes share them; see [NewProcess].
+// Servers returns n in-memory stores, at most 26, for a test's simulated processes to share.
+// See [NewProcess].
 func Servers(n int) []quorum.Store {
 	var all []quorum.Store
 	for i := range n {
-		all = append(all, memstore.New(string(rune('a'+i)), memstore.WithClock(clock.Go())))
+		all = append(all, memstore.New(string(rune('a'+i))))
 	}
 	return all
 }
@@ -55,5 +56,5 @@ func NewProcess(t testing.TB, servers []quorum.Store, options ...quorum.Option) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return NewLocker(t, all, append([]quorum.Option{quorum.WithClock(clock.Go())}, options...)...), network
+	return NewLocker(t, all, options...), network
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -18,9 +17,9 @@ import (
 func TestNewLockerInitializesWipedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		store := memstore.New("a", memstore.Forgetful(), memstore.WithClock(clock.Go()))
+		store := memstore.New("a", memstore.Forgetful())
 		for range 2 {
-			locks := storetest.NewLocker(t, store, quorum.WithClock(clock.Go()))
+			locks := storetest.NewLocker(t, store)
 			if _, err := locks.TryAcquire(t.Context(), "k"); err != nil {
 				t.Error(err)
 			}
@@ -28,6 +27,23 @@ func TestNewLockerInitializesWipedStore(t *testing.T) {
 		}
 		if waited := time.Since(began); waited != 0 {
 			t.Errorf("acquiring took %v, want no wait", waited)
+		}
+	})
+}
+
+func TestNewLockerAndMemstoreFollowTheClockOfABubble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := storetest.NewLocker(t, memstore.New("test"))
+		if _, err := locks.Acquire(t.Context(), "k", quorum.NoRenew()); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		_, err := locks.Acquire(t.Context(), "k", quorum.Wait(3*time.Second))
+		if waited := time.Since(began); !errors.Is(err, quorum.ErrHeld) || waited != 3*time.Second {
+			t.Errorf("Wait(3s) returned %v after %v", err, waited)
+		}
+		if _, err := locks.Acquire(t.Context(), "k", quorum.Wait(time.Minute)); err != nil {
+			t.Errorf("acquisition after the TTL: %v", err)
 		}
 	})
 }

@@ -7,14 +7,8 @@
 // Stores created by [New] are independent. [Opener] accepts DSNs of the form memory://name, and
 // equal names share their data.
 //
-// In a testing/synctest bubble, pass [clock.Go] to both the store and the Locker. An hour of
-// renewals then takes no real time:
-//
-//	synctest.Test(t, func(t *testing.T) {
-//		store := memstore.New("memory", memstore.WithClock(clock.Go()))
-//		locks, err := quorum.New(store, quorum.WithClock(clock.Go()))
-//		...
-//	})
+// A store follows the clock of a testing/synctest bubble, as does the Locker of storetest.NewLocker.
+// An hour of renewals then takes no real time. With [quorum.New], pass quorum.WithClock(clock.Go()).
 //
 // To test how a program handles data loss, use [Forgetful] and [Store.Restart].
 package memstore
