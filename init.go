@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
@@ -26,7 +27,8 @@ import (
 // Otherwise Init waits until a quorum votes or ctx is canceled. That takes about MaxTTL for a
 // new set with an unreachable minority, and up to twice as long for a set that was in use.
 // If the stores that respond all look new, Init gives up any lock values in the others.
-// Init fails after slightly more than MaxTTL if fewer than a quorum of stores respond.
+// Init fails after slightly more than MaxTTL if fewer than a quorum of stores respond, and after a
+// second if that is because servers refuse connections. Call it again to wait for servers to start.
 //
 // Init does not wait for a store that is unusable as configured, such as a Redis server that may
 // evict keys or a server that rejects the credentials. It fails immediately if the set is new, or
@@ -107,11 +109,20 @@ func (b *backend) needsOperator(s *recovery.Survey) bool {
 // slowest recovery: a quarantine, which lasts up to twice MaxTTL on Consul, and another MaxTTL
 // for unreachable stores.
 func (b *backend) initLimit(votes []Vote) time.Duration {
+	if !b.set.shape.IsQuorum(func(i int) bool { return !refusesConnections(votes[i].Err) }) {
+		return time.Second // the servers are not running, or their addresses are wrong
+	}
 	limit := b.maxTTL + 2*b.locker.defaults.releaseLimit
 	if b.set.shape.IsQuorum(func(i int) bool { return votes[i].Err == nil || votes[i].Outcome == OutcomeQuarantined }) {
 		limit += 2 * b.maxTTL
 	}
 	return limit
+}
+
+// refusesConnections reports whether nothing listens at a store's address. It matches the messages of Unix and
+// Windows, because the clients of etcd and MongoDB preserve only the text.
+func refusesConnections(err error) bool {
+	return err != nil && (strings.Contains(err.Error(), "connection refused") || strings.Contains(err.Error(), "actively refused"))
 }
 
 // surveyVotes converts a survey to votes, in which Err is nil for a store that votes.
