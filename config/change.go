@@ -105,9 +105,6 @@ func (r *Resource) prepare(ctx context.Context, s *Settings, openers []quorum.Op
 	if s.storesErr != nil {
 		return nil, s.storesErr
 	}
-	if field := r.state.Load().settings.needsRestart(s); field != "" {
-		return nil, fmt.Errorf("%w: resource %q: changing %s requires a restart", quorum.ErrInvalidOption, r.name, field)
-	}
 	var openErr error // it names the resource
 	u, err := r.sets.Prepare(ctx, s.spec(), s.Next().spec(), func() (set *livesets.Set, err error) {
 		set, openErr = openSet(ctx, r.name, s.Next(), openers)

@@ -159,10 +159,6 @@ func (s *Set) Reload(environ []string) error {
 	if err := checkConflicts(read, s.openers); err != nil {
 		return err
 	}
-	if had, has := sortedKeys(s.resources), sortedKeys(read); !slices.Equal(had, has) {
-		return fmt.Errorf("%w: changing the resources from %s to %s requires a restart", quorum.ErrInvalidOption,
-			strings.Join(had, ", "), strings.Join(has, ", "))
-	}
 	updates, err := s.prepare(read)
 	if err != nil {
 		return err
@@ -184,17 +180,40 @@ func (s *Set) prepare(read map[string]*Settings) (map[string]*livesets.Update, e
 	ctx, cancel := context.WithTimeout(context.Background(), reloadLimit)
 	defer cancel()
 	updates := map[string]*livesets.Update{}
+	discard := func(err error) error {
+		for _, u := range updates {
+			err = errors.Join(err, u.Discard(ctx))
+		}
+		return err
+	}
 	for _, name := range sortedKeys(s.resources) {
+		if read[name] == nil {
+			continue
+		}
 		u, err := s.resources[name].prepare(ctx, read[name], s.openers)
 		if err != nil {
-			for _, u := range updates {
-				err = errors.Join(err, u.Discard(ctx))
-			}
-			return nil, err
+			return nil, discard(err)
 		}
 		updates[name] = u
 	}
+	if err := s.needsRestart(read); err != nil { // last, because a restart with other edits could take the service down
+		return nil, discard(err)
+	}
 	return updates, nil
+}
+
+// needsRestart returns an error for an edit that only a restart applies.
+func (s *Set) needsRestart(read map[string]*Settings) error {
+	if had, has := sortedKeys(s.resources), sortedKeys(read); !slices.Equal(had, has) {
+		return fmt.Errorf("%w: changing the resources from %s to %s requires a restart", quorum.ErrInvalidOption,
+			strings.Join(had, ", "), strings.Join(has, ", "))
+	}
+	for _, name := range sortedKeys(read) {
+		if field := s.resources[name].state.Load().settings.needsRestart(read[name]); field != "" {
+			return fmt.Errorf("%w: resource %q: changing %s requires a restart", quorum.ErrInvalidOption, name, field)
+		}
+	}
+	return nil
 }
 
 // Close closes every resource, after waiting for a Reload in progress. See [quorum.Locker.Close].

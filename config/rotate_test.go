@@ -50,9 +50,9 @@ const patientStores = "call_limit: 10s\nstores: "
 
 func TestReloadRotatesCredentials(t *testing.T) {
 	var valid sync.Map
-	data := memstore.New("db://host")
+	servers := map[string]quorum.Store{"host": memstore.New("db://host"), "elsewhere": memstore.New("db://elsewhere")}
 	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
-		return passwordStore{data, credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
+		return passwordStore{servers[dsn.Host], credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
 	}}
 	valid.Store("first", true)
 	path := write(t, "locks.yaml", patientStores+"db://app:first@host")
@@ -79,7 +79,7 @@ func TestReloadRotatesCredentials(t *testing.T) {
 	}
 
 	reload("db://app:second@host", "not with the new ones")
-	reload("db://other:first@host", "membership change")
+	reload("db://other:first@host", "requires a restart")
 	reload("db://app:second@elsewhere", "membership change")
 	renew()
 
