@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
@@ -35,6 +36,9 @@ const (
 	// closeWait is how long quorum waits for slow stores after the child process exits, before it
 	// continues in the background.
 	closeWait = 100 * time.Millisecond
+	// loginCheckPeriod is how long after the start of an acquisition rejected logins end it. The credentials are then
+	// wrong, and the runs of a cron job would pile up. A later rejection is probably part of a rotation.
+	loginCheckPeriod = 10 * time.Second
 )
 
 // storeSet is an open set of stores.
@@ -168,7 +172,13 @@ type lock interface {
 func (s *session) acquire(ctx context.Context, signals <-chan os.Signal, try func(context.Context) (lock, error)) (lock, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.reporter.reportWaiting(ctx, s.Locker, s.adviseOnVotes)
+	began := time.Now()
+	s.reporter.reportWaiting(ctx, s.Locker, func(ctx context.Context, votes []quorum.Vote) string {
+		if time.Since(began) < scaled(loginCheckPeriod, s.callLimit) && s.lacksLogins(ctx, votes) {
+			cancel() // the error of try then names the stores and their rejections
+		}
+		return s.adviseOnVotes(ctx, votes)
+	})
 	type result struct {
 		lock lock
 		err  error
@@ -196,6 +206,17 @@ func (s *session) acquire(ctx context.Context, signals <-chan os.Signal, try fun
 			return r.lock, s.withChangeAdvice(ctx, s.reporter.explainFailure(r.err))
 		}
 	}
+}
+
+// lacksLogins reports whether so many stores reject the credentials that the others cannot form a quorum. The votes of
+// an attempt may not show every store, so it queries the stores if the votes show a rejection.
+func (s *session) lacksLogins(ctx context.Context, votes []quorum.Vote) bool {
+	rejected := func(v quorum.Vote) bool { return failure.Of(v.Err) == failure.Authentication }
+	if !slices.ContainsFunc(votes, rejected) {
+		return false
+	}
+	op, failed := errors.AsType[*quorum.OpError](s.Check(ctx))
+	return failed && len(op.Votes) > 0 && len(slices.DeleteFunc(slices.Clone(op.Votes), rejected)) < op.Need
 }
 
 // orNil converts l to a lock. On error it returns a nil interface rather than a typed nil.

@@ -1,11 +1,14 @@
 package consulstore_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/request"
 	"github.com/quorumlock/quorum/internal/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
 )
@@ -52,4 +55,18 @@ func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 	c.Replace(t)
 	node.Restart()
 	acceptance.AwaitRenewal(t, s, r)
+}
+
+func TestMissingTokenIsARejectedLogin(t *testing.T) {
+	t.Parallel()
+	node := testserver.Consul(t, testserver.ConsulTokens(management))
+	s := acceptance.MustOpen(t, consulstore.Opener(), "consul://"+node.Addr)
+	var err error
+	await(t, "the server to reject the login", func() bool {
+		_, err = s.Acquire(t.Context(), voteRequest("k", owner()))
+		return errors.Is(err, request.ErrLoginRejected)
+	})
+	if !strings.Contains(err.Error(), "the DSN has none") {
+		t.Errorf("Acquire = %v, want the missing token as the cause", err)
+	}
 }

@@ -24,7 +24,7 @@ var rejections = []struct {
 	noEffect     bool  // the request certainly had no effect
 }{
 	{"Permission denied", "the ACL token lacks a permission; grant it policy write on key_prefix for the store's prefix, " +
-		`key "quorum-server", session_prefix "" and node "quorum-sessions"; if the DSN has no token, add one, because CONSUL_HTTP_TOKEN is ignored`, nil, true},
+		`key "quorum-server", session_prefix "" and node "quorum-sessions"`, nil, true},
 	{unknownToken, "the server does not recognize the ACL token; check the token, or retry if the server has just started", nil, true},
 	{missingNode, "the session's node is not in the catalog; retry if the agent has just started", nil, true},
 	{"Invalid Session TTL", "the servers' session_ttl_min exceeds the store's MinTTL; set both to the same value", quorum.ErrInvalidTTL, true},
@@ -65,6 +65,15 @@ func explain(err error) (_ error, noEffect bool) {
 		}
 	}
 	return neterror.ExplainTLS(err), neterror.NotConnected(err) || errors.Is(err, errNoSlot)
+}
+
+// explain is like the function of that name, but blames a missing token for a missing permission.
+func (s *Store) explain(err error) (_ error, noEffect bool) {
+	if s.token == nil || s.token.get() != "" || !lacksPermission(err) {
+		return explain(err)
+	}
+	return fmt.Errorf("the server requires an ACL token, but the DSN has none, and CONSUL_HTTP_TOKEN is ignored; "+
+		"use consul://:TOKEN@host or token_file: %w", request.Classify(err, request.ErrLoginRejected)), true
 }
 
 // unavailable reports whether the agent, or a proxy in front of it, responded with an error other

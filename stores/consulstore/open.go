@@ -58,7 +58,11 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	client, conns, err := newClient(credentials.Register(ctx, dsn, credentialFields))
+	token, err := newACLToken(credentials.Register(ctx, dsn, credentialFields))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
+	}
+	client, conns, err := newClient(token)
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +71,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 		return nil, err
 	}
 	s.owned, s.connections.Drain = conns, conns.drain
+	s.token = token
 	return s, nil
 }
 
@@ -100,13 +105,9 @@ func parseOptions(dsn *url.URL) (options []Option, err error) {
 // idleConnections is the maximum number of idle connections in the pool.
 const idleConnections = 64
 
-func newClient(source *credentials.Source) (*api.Client, *connections, error) {
-	dsn := source.DSN()
-	token, err := newACLToken(source)
-	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
-	}
-	files, err := tlsfiles.Follow(source.DSN, "consuls", "ca")
+func newClient(token *aclToken) (*api.Client, *connections, error) {
+	dsn := token.source.DSN()
+	files, err := tlsfiles.Follow(token.source.DSN, "consuls", "ca")
 	if err != nil {
 		return nil, nil, err
 	}

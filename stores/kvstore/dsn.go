@@ -41,3 +41,18 @@ func Credentials(ctx context.Context, dsn *url.URL) func() *url.Userinfo {
 	})
 	return func() *url.Userinfo { return source.DSN().User }
 }
+
+// LoginPause keeps a driver from repeating a rejected login for every call, which could make the server block the
+// account or the host. The zero value is ready for concurrent use.
+type LoginPause struct{ pause credentials.Pause }
+
+// Do calls login and returns its error. If login reports a rejection, further calls for the same user and password
+// return that error for a few seconds, without calling login.
+func (p *LoginPause) Do(user *url.Userinfo, login func() (rejected bool, err error)) error {
+	if rejection := p.pause.Begin(user.String()); rejection != nil {
+		return rejection
+	}
+	rejected, err := login()
+	p.pause.End(err, rejected)
+	return err
+}

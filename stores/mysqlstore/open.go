@@ -78,7 +78,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
-	db, query := sql.OpenDB(connector), dsn.Query()
+	db, query := sql.OpenDB(withLoginPause(ctx, dsn, connector)), dsn.Query()
 	limit := connectionLimit(dsn)
 	db.SetMaxOpenConns(limit)
 	db.SetMaxIdleConns(limit)

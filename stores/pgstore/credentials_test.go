@@ -40,7 +40,7 @@ func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 	acceptance.AwaitRenewal(t, s, r)
 }
 
-func TestOtherUserIsNotARotation(t *testing.T) {
+func TestOnlyTheLoginOfADSNRotates(t *testing.T) {
 	const dsn = "postgres://app.blue:secret@db/locks?name=a"
 	ctx, sources := credentials.Collect(t.Context())
 	set, err := quorum.Open(ctx, []string{dsn}, pgstore.Opener())
@@ -49,12 +49,15 @@ func TestOtherUserIsNotARotation(t *testing.T) {
 	}
 	defer set.Close()
 	for to, want := range map[string]bool{
-		"postgres://app.blue:other@db/locks?name=a": true, "postgres://app.green:secret@db/locks?name=a": false,
+		"postgres://app.blue:other@db/locks?name=a": true, "postgres://app.green:secret@db/locks?name=a": true,
 		dsn + "&user=other": false, dsn + "&service=other": false, dsn + "&schema=other": false,
 	} {
 		if got := sources["a"].Rotates(dsn, to); got != want {
 			t.Errorf("Rotates(%s) = %v, want %v", to, got, want)
 		}
+	}
+	if source := sources["a"]; source.Identity(dsn) == source.Identity("postgres://app.green:secret@db/locks?name=a") {
+		t.Error("two users have the same identity, although a pooler may route them to different databases")
 	}
 }
 

@@ -50,10 +50,6 @@ func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"postgres", "postgresql"}, Open: open, Name: nameOf}
 }
 
-// credentialFields are the parts of a DSN that can be rotated, in addition to the password. The user
-// is not one of them, because poolers and hosting services use it to select a database.
-var credentialFields = credentials.Fields{Parameters: []string{"password", "passfile", "sslcert", "sslkey", "sslpassword", "sslrootcert"}}
-
 func nameOf(dsn *url.URL) string {
 	place := url.URL{Scheme: "postgres", Host: dsn.Host, Path: strings.TrimRight(dsn.Path, "/")}
 	parameters := map[string]string{"schema": defaultSchema}
@@ -103,6 +99,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 		pool.Close()
 		return nil, err
 	}
+	source.OnNewUser = pool.Reset // the open connections would lose their permissions with the previous role
 	s.owned = pool
 	s.autoSetup = true
 	s.publicFromDSN = s.schema == "public"
@@ -132,8 +129,12 @@ func poolConfig(source *credentials.Source) (*pgxpool.Config, error) {
 		config.MaxConns = int32(max(16, 4*runtime.GOMAXPROCS(0)))
 	}
 	var order hostOrder
+	var logins loginPause
 	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
 		*c = *reload(*source.DSN(), c)
+		if err := logins.begin(c); err != nil {
+			return err
+		}
 		if c.ValidateConnect != nil { // otherwise the order decides which server is used
 			order.apply(&c.Config)
 		}

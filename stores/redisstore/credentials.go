@@ -96,3 +96,38 @@ func (l login) dialer(timeout time.Duration, settings *tls.Config) dialer {
 		return redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: current})(ctx, network, addr)
 	}
 }
+
+// loginHook applies a [credentials.Pause] to the handshakes with one server. go-redis logs in with HELLO, and
+// tries AUTH if the server rejects that for any reason.
+type loginHook struct{ pause credentials.Pause }
+
+// pauseRejectedLogins adds a loginHook to a client that the store owns. Each node of a Cluster has its own users.
+func pauseRejectedLogins(client redis.UniversalClient) {
+	if cluster, ok := client.(*redis.ClusterClient); ok {
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(new(loginHook)) })
+		return
+	}
+	client.AddHook(new(loginHook))
+}
+
+func (*loginHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*loginHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (h *loginHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		isHello, isAuth := cmd.Name() == "hello", cmd.Name() == "auth"
+		if isHello {
+			if rejection := h.pause.Begin(fmt.Sprintf("%q", cmd.Args())); rejection != nil {
+				return errors.New(rejection.Error()) // after a redis.Error, go-redis would try AUTH
+			}
+		}
+		err := next(ctx, cmd)
+		if isAuth || (isHello && err == nil) {
+			h.pause.End(err, redis.HasErrorPrefix(err, "WRONGPASS"))
+		}
+		return err
+	}
+}

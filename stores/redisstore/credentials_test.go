@@ -59,3 +59,11 @@ func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 	mustDo(t, admin, "client", "kill", "type", "normal")
 	acceptance.AwaitRenewal(t, s, r)
 }
+
+func TestRejectedLoginIsPaused(t *testing.T) {
+	t.Parallel()
+	node := testserver.Redis(t, testserver.RedisConfig("user app on >right ~* &* +@all"))
+	acceptance.PausesLogins(t, redisstore.Opener(),
+		func(password string) string { return "redis://app:" + password + "@" + node.Addr },
+		func(password string) { mustDo(t, client(t, node.Addr), "acl", "setuser", "app", ">"+password) })
+}

@@ -103,6 +103,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 		return nil, malformed(err)
 	}
 	watchConnectionLimit(client)
+	pauseRejectedLogins(client)
 	s, err := New(name, client, append(options, owning(client))...)
 	if err != nil {
 		_ = client.Close()

@@ -1,9 +1,11 @@
 package livesets
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -47,7 +49,7 @@ func (s *Set) Rotated(dsns []string) []string {
 	return result
 }
 
-// Identities returns the DSNs of s in a form that no rotation changes.
+// Identities returns the DSNs of s without the credentials that cannot select other data.
 func (s *Set) Identities() []string {
 	result := make([]string, len(s.Stores))
 	for i, dsn := range s.Stores {
@@ -89,20 +91,23 @@ const (
 )
 
 // checkRotation tries the new credentials in edited, which matches s, on separate connections. It
-// rejects them if a store fails with them but works with the current ones, so that a typo does not
-// end a lease. A store that is down or slow proves nothing, and must not block the rotation.
+// rejects them if a store gives them less access than the current ones, so that a typo or a missing grant
+// does not end a lease. A store that is down or slow proves nothing, and must not block the rotation.
 func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 	if s == nil || edited.Equal(&s.Spec) {
 		return nil
 	}
 	dsns := s.Rotated(edited.Stores)
+	if err := s.checkUsers(ctx, dsns); err != nil {
+		return err
+	}
 	with, err := s.try(ctx, dsns)
 	if err != nil {
 		return err
 	}
 	var without *quorum.Status
 	for i, tried := range with.Stores {
-		if dsns[i] == s.Stores[i] || responded(tried) || errors.As(tried.Err, new(timeoutError)) {
+		if dsns[i] == s.Stores[i] || accessOf(tried) == fullAccess || errors.As(tried.Err, new(timeoutError)) {
 			continue
 		}
 		if without == nil {
@@ -110,12 +115,26 @@ func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 				return err
 			}
 		}
-		if slices.ContainsFunc(without.Stores, func(o quorum.StoreStatus) bool { return o.Name == tried.Name && responded(o) }) {
+		worksBetter := func(o quorum.StoreStatus) bool { return o.Name == tried.Name && accessOf(o) > accessOf(tried) }
+		if slices.ContainsFunc(without.Stores, worksBetter) {
 			return fmt.Errorf("%w: store %s works with the current credentials but not with the new ones; "+
-				"correct them, or add them to the server first: %v", quorum.ErrInvalidOption, tried.Name, tried.Err)
+				"correct them, or add them to the server first: %v", quorum.ErrInvalidOption, tried.Name, cmp.Or(tried.Err, tried.ProbeErr))
 		}
 	}
 	return s.checkServers(ctx, dsns, with)
+}
+
+// checkUsers calls [credentials.Source.CheckUser] for each edited DSN.
+func (s *Set) checkUsers(ctx context.Context, dsns []string) error {
+	for i, dsn := range dsns {
+		if dsn == s.Stores[i] {
+			continue
+		}
+		if err := s.source(i).CheckUser(ctx, dsn); err != nil {
+			return fmt.Errorf("%w: store %s: %w", quorum.ErrInvalidOption, s.Store.Members()[i].Name(), err)
+		}
+	}
+	return nil
 }
 
 // checkServers rejects new credentials that lead to another server than the current ones, as they can
@@ -165,7 +184,21 @@ type timeoutError interface {
 	TimedOutAfter() (limit time.Duration, callLimit bool)
 }
 
-// responded reports whether a store accepted the client's credentials.
-func responded(s quorum.StoreStatus) bool {
-	return s.Err == nil || errors.Is(s.Err, quorum.ErrMismatch)
+// access is what a store lets a client do with its credentials.
+type access int
+
+const (
+	noAccess access = iota
+	readAccess
+	fullAccess
+)
+
+func accessOf(s quorum.StoreStatus) access {
+	switch {
+	case s.Err != nil && !errors.Is(s.Err, quorum.ErrMismatch):
+		return noAccess
+	case errors.Is(s.ProbeErr, fs.ErrPermission):
+		return readAccess
+	}
+	return fullAccess
 }

@@ -1,6 +1,8 @@
 package credentials_test
 
 import (
+	"context"
+	"errors"
 	"net/url"
 	"testing"
 
@@ -40,6 +42,26 @@ func TestOnlyCredentialsRotate(t *testing.T) {
 	} {
 		if got := credentials.Register(t.Context(), opened, row.fields).Rotates(from, row.to); got != row.want {
 			t.Errorf("%+v: Rotates(%s) = %v, want %v", row.fields, row.to, got, row.want)
+		}
+	}
+}
+
+func TestNewUserNeedsProofOfTheSameData(t *testing.T) {
+	databases := map[string]string{"blue": "east", "green": "east", "red": "west"}
+	locate := func(_ context.Context, u *url.URL) (string, error) {
+		if database, ok := databases[u.User.Username()]; ok {
+			return database, nil
+		}
+		return "", errors.New("no such user")
+	}
+	for _, row := range []struct {
+		from, to string
+		accepted bool
+	}{{"blue", "green", true}, {"blue", "red", false}, {"blue", "gone", false}, {"gone", "green", false}, {"gone", "gone:new", true}} {
+		opened := &url.URL{Scheme: "db", User: url.User(row.from), Host: "pooler", RawQuery: "name=db"}
+		s := credentials.Register(t.Context(), opened, credentials.Fields{User: true, Locate: locate})
+		if err := s.CheckUser(t.Context(), "db://"+row.to+"@pooler"); (err == nil) != row.accepted {
+			t.Errorf("%+v: CheckUser = %v", row, err)
 		}
 	}
 }

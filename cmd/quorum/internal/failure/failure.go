@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/request"
 )
 
 // Kind is the cause of a store's failure. Scripts read these values, so they must not change.
@@ -70,6 +71,8 @@ func ofLibrary(err error) Kind {
 		return Quarantined
 	case errors.Is(err, quorum.ErrUnsupported):
 		return Unsupported
+	case errors.Is(err, request.ErrLoginRejected) && !has[*neterror.TLSError](err): // PostgreSQL may reject a login for its certificate
+		return Authentication
 	}
 	return ""
 }

@@ -1,0 +1,47 @@
+package credentials
+
+import (
+	"sync"
+	"time"
+)
+
+// pauseLength is short enough for a lease with the default TTL to survive one pause.
+const pauseLength = 3 * time.Second
+
+// Pause keeps a store from repeating a rejected login. A waiter retries up to a hundred times a second,
+// and each retry needs a new connection. With a mistyped password, a server that counts failed logins,
+// such as Supavisor, would soon block every client on that host.
+//
+// After a rejection, logins with the same credentials fail without reaching the server, except for one
+// every few seconds. Open connections are not affected. The zero value is ready for concurrent use.
+type Pause struct {
+	mu          sync.Mutex
+	credentials string // of the latest login
+	rejection   error  // nil unless logins are paused
+	next        time.Time
+}
+
+// Begin returns nil if a login may be tried, and otherwise the latest rejection. credentials is any
+// text that changes with the user or the password.
+func (p *Pause) Begin(credentials string) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if credentials != p.credentials {
+		p.credentials, p.rejection = credentials, nil
+	}
+	if p.rejection != nil && time.Now().Before(p.next) {
+		return p.rejection
+	}
+	p.next = time.Now().Add(pauseLength) // concurrent logins fail until this one has ended
+	return nil
+}
+
+// End records the result of a login. Any result but a rejection ends the pause.
+func (p *Pause) End(err error, rejected bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rejection = nil
+	if rejected {
+		p.rejection, p.next = err, time.Now().Add(pauseLength)
+	}
+}
