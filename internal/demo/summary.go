@@ -7,12 +7,21 @@ import "fmt"
 func (s *screen) counts(r guardReport, all *nodes) {
 	failures, separator := "no stores killed", " "
 	if all != nil {
-		failures = fmt.Sprintf("%d stores killed, %d restarted empty", all.killed, all.restarted)
+		failures = fmt.Sprintf("%s killed, %d restarted empty", count(all.killed, "store"), all.restarted)
 	}
 	if s.terminal {
 		separator = "\n"
 	}
-	s.line("%d acquisitions, %d attempts without a quorum, %d locks lost;%s%s", r.held, r.outages, r.lost, separator, failures)
+	s.line("%s, %s without a quorum, %s lost;%s%s", count(r.held, "acquisition"), count(r.outages, "attempt"), count(r.lost, "lock"),
+		separator, failures)
+}
+
+// count returns a number with its noun, such as "1 attempt" or "2 attempts".
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // verdict prints the rest of the summary.

@@ -15,7 +15,7 @@ func TestDemoWithoutFlagsTellsTheStoryAndPrintsTheSummary(t *testing.T) {
 		cmd.SetArgs([]string{})
 		want := regexp.MustCompile(`rejected as stale
 
-\d+ acquisitions, \d+ attempts without a quorum, \d+ locks lost; \d+ stores killed, \d+ restarted empty
+\d+ acquisitions?, \d+ attempts? without a quorum, \d+ locks? lost; \d+ stores? killed, \d+ restarted empty
 overlaps: 0
 tokens strictly increasing: yes \(\d+ tokens\)
 $`)
