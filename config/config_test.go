@@ -113,10 +113,10 @@ func TestSettingsAreCheckedAtStart(t *testing.T) {
 		"duplicate store":      {"reports: [memory://a, memory://a]", `resource "reports"`},
 		"unknown scheme":       {"reports: nfs://u:" + secret + "@host/x", `resource "reports": stores`},
 		"no DSN":               {"reports: [{url: 'memory://u:" + secret + "@a'}]", `resource "reports": stores`},
-		"bad DSN":              {"reports: 'memory://u:" + secret + "@a:port'", `resource "reports": stores: quorum: open store 1 of 1: invalid option: DSN "memory://xxxxx": invalid port`},
+		"bad DSN":              {"reports: 'memory://u:" + secret + "@a:port'", `resource "reports": stores: quorum: open store 1 of 1: invalid option: DSN "memory://xxxxx": invalid host, port`},
 		"number as stores":     {"reports: 3", `resource "reports": stores: expected a string or a list, got a number`},
 		"table as label":       {"reports: {stores: memory://a, label: {a: b}}", `resource "reports": label: expected a string, got a table`},
-		"Markdown code fence":  {"```yaml\nreports: memory://a\n```\n", "remove the Markdown code fences"},
+		"Markdown code fence":  {"```yaml\nreports: memory://a\n```\n", "syntax error"},
 		"malformed":            {"reports: [memory://u:" + secret + "@a", "syntax error"},
 		"cluster with memory":  {"reports: {stores: memory://a, cluster: true}", `resource "reports"`},
 	} {
@@ -176,13 +176,13 @@ func TestReloadedTTLAppliesOnlyToNewLeases(t *testing.T) {
 		t.Errorf("a new lease has %v left, want nearly 50s", left)
 	}
 	for text, field := range map[string]string{
-		"reports: {stores: memory://b, ttl: 30s}":                  "stores",
-		"reports: {stores: memory://a, max_ttl: 2m}":               "max_ttl",
-		"reports: {stores: memory://a}\nother: memory://b":         "resources",
-		"reports: {stores: memory://a, ttl: 3h}":                   "TTL",
-		"reports: {stores: memory://a, strategy: unanimous}":       "strategy",
-		"reports: {stores: memory://a, ttl: 30s, cluster: true}\n": "cluster",
-		"reports: {stores: memory://a, in_flight: 7}":              "in_flight",
+		"reports: {stores: memory://b, ttl: 30s}":                 "stores",
+		"reports: {stores: memory://a, max_ttl: 2m}":              "max_ttl",
+		"reports: {stores: memory://a}\nother: memory://b":        "resources",
+		"reports: {stores: memory://a, ttl: 3h}":                  "TTL",
+		"reports: {stores: memory://a, strategy: unanimous}":      "strategy",
+		"reports: {stores: memory://a, ttl: 30s, shared: true}\n": "shared",
+		"reports: {stores: memory://a, in_flight: 7}":             "in_flight",
 	} {
 		if err := change(text); err == nil || !strings.Contains(err.Error(), field) {
 			t.Errorf("%s: %v, want an error that names %s", text, err, field)

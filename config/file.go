@@ -25,6 +25,7 @@ type file struct {
 	path   string // empty if there is no file
 	values map[string]any
 	lines  map[[2]string]int // line numbers of top-level and second-level keys
+	keys   int               // how many checkSizes has counted
 }
 
 // readFile reads a configuration file. An empty path means no file.
@@ -44,9 +45,9 @@ func readFile(path string) (*file, error) {
 	}
 	text := []byte(machinestores.PlainText(content))
 	if err := parse[extension](text); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, redactParseError(text, err))
+		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, redactParseError(err))
 	}
-	if err := f.checkSizes(f.values, "", ""); err != nil {
+	if err := f.checkSizes(f.values, 0, "", ""); err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
 	return f, nil
@@ -138,23 +139,24 @@ func (f *file) addLine(parent, key string, line int) error {
 	return nil
 }
 
+// parseTOML finds the keys before it decodes the file, because the decoder's time is quadratic in their number.
 func (f *file) parseTOML(text []byte) error {
-	if err := checkText(text, '='); err != nil {
-		return err
-	}
-	if err := toml.Unmarshal(text, &f.values); err != nil {
-		return err
-	}
 	parser := unstable.Parser{}
 	parser.Reset(text)
 	var table []string
-	for parser.NextExpression() {
+	for count := 1; parser.NextExpression(); count++ {
 		e := parser.Expression()
 		var path []string
 		line := 0
 		for keys := e.Key(); keys.Next(); {
 			path = append(path, string(keys.Node().Data))
 			line = parser.Shape(keys.Node().Raw).Start.Line
+			if len(path) > maxDepth {
+				return errTooDeep
+			}
+		}
+		if count > maxKeys {
+			return errTooManyKeys
 		}
 		if e.Kind == unstable.KeyValue {
 			path = append(table[:len(table):len(table)], path...)
@@ -165,20 +167,13 @@ func (f *file) parseTOML(text []byte) error {
 		copy(at[:], path)
 		f.lines[at] = line
 	}
-	return parser.Error()
+	return toml.Unmarshal(text, &f.values) // it reports any error of the parser, with its line
 }
 
-var (
-	lineNumber = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`line \d+`)
-	})
-	tabIndent = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?m)^ *\t`)
-	})
-)
+var lineNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`line \d+`) })
 
 // redactParseError rewrites a parser error to omit excerpts of the file, which may contain a password.
-func redactParseError(text []byte, err error) error {
+func redactParseError(err error) error {
 	if safe := fileError(""); errors.As(err, &safe) {
 		return safe
 	}
@@ -188,22 +183,14 @@ func redactParseError(text []byte, err error) error {
 	case strings.Contains(err.Error(), "excessive aliasing"):
 		return errTooManyAlias
 	}
-	where := ""
-	var position interface{ Position() (row, column int) } // implemented by TOML errors
-	switch line := lineNumber().FindString(err.Error()); {
-	case line != "":
-		where = " near " + line
-	case errors.As(err, &position):
-		row, _ := position.Position()
-		where = fmt.Sprintf(" near line %d", row)
+	if decoding, ok := errors.AsType[*toml.DecodeError](err); ok {
+		row, _ := decoding.Position()
+		return fileError(fmt.Sprintf("syntax error near line %d; TOML needs quotes around strings and durations, and unique keys", row))
 	}
-	switch yaml := strings.HasPrefix(err.Error(), "yaml:"); {
-	case bytes.Contains(text, []byte("```")):
-		where += "; remove the Markdown code fences (```)"
-	case yaml && tabIndent().Match(text):
-		where += "; YAML must be indented with spaces, not tabs"
+	if line := lineNumber().FindString(err.Error()); line != "" {
+		return fileError("syntax error near " + line + "; YAML must be indented with spaces, and needs quotes around a value with special characters")
 	}
-	return fileError("syntax error" + where)
+	return fileError("syntax error")
 }
 
 // findFile returns the default configuration path: QUORUM_CONFIG if it is set, where empty means

@@ -1,11 +1,9 @@
 package config_test
 
 import (
-	"encoding/binary"
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf16"
 
 	"github.com/quorumlock/quorum/config"
 )
@@ -24,6 +22,7 @@ func TestErrorsIncludeLineNumbers(t *testing.T) {
 		{"a.yaml", "stores: memory://a\n---\n---\nttl: 7s\n", `separator before line 4`},
 		{"a.yaml", "stores: memory://a\r# caf\xe9\r", `line 2: the text is not valid UTF-8`},
 		{"a.json", "{\n\"stores\": \"memory://z\xfcrich\"}", `line 2: the text is not valid UTF-8`},
+		{"a.yaml", "\xff\xfet\x00t\x00l\x00", `line 1: the text is not valid UTF-8; save the file as UTF-8`},
 		{"a.toml", "\nstores = 'memory://z\xfcrich'", `line 2: the text is not valid UTF-8`},
 		{"a.yaml", "stores: memory://a\nlabel: ${A:-${B:-c}}\n", `line 2: resource "default": label: a default cannot contain a variable`},
 		{"a.yaml", "stores: memory://a\norder:\n", `line 2: resource "default": order: expected`},
@@ -44,16 +43,12 @@ func TestErrorsIncludeLineNumbers(t *testing.T) {
 func TestAlternativeEncodingsAndSpellingsAreAccepted(t *testing.T) {
 	const plain = "stores: [memory://a, memory://b]\nmax_ttl: 2m\nwait: 5s\norder: all at once\nfail_on_outage: true\n"
 	want := settingsOf(t, write(t, "locks.yaml", plain), "default")
-	utf16Text := []byte{0xff, 0xfe}
-	for _, unit := range utf16.Encode([]rune(plain)) {
-		utf16Text = binary.LittleEndian.AppendUint16(utf16Text, unit)
-	}
 	for name, text := range map[string]string{
-		"byte order mark": "\ufeff" + plain, "Windows": strings.ReplaceAll(plain, "\n", "\r\n"), "UTF-16": string(utf16Text),
+		"byte order mark": "\ufeff" + plain, "Windows": strings.ReplaceAll(plain, "\n", "\r\n"),
 		"version directive": "# locks\n%YAML 1.2\n---\n" + plain + "...\n", "closing separator": "---\n" + plain + "---\n# end\n",
-		"other spelling":       "Stores:\n- 'memory://a '\n- \"memory://b\"\nmax-ttl: 2 min\nWAIT: 5 sec\norder: All-at-once\nfailOnOutage: yes\n",
+		"other spelling":       "Stores:\n- 'memory://a '\n- \"memory://b\"\nmax-ttl: 2m\nWAIT: 5s\norder: All-at-once\nfailOnOutage: yes\n",
 		"non-breaking spaces":  strings.ReplaceAll(plain, ": ", ":\u00a0"),
-		"stores as one string": "stores: memory://a, memory://b\nMax_TTL: 120S\nwait: 5000ms\norder: ALL_AT_ONCE\nfail on outage: on\n",
+		"stores as one string": "stores: memory://a, memory://b\nMax_TTL: 120s\nwait: 5000ms\norder: ALL_AT_ONCE\nfail on outage: on\n",
 	} {
 		if got := settingsOf(t, write(t, "locks.yaml", text), "default"); !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", name, got, want)

@@ -1,14 +1,12 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
 
 	"go.yaml.in/yaml/v4"
 )
 
-// The limits of a configuration file. The decoders recurse without a bound or need quadratic time, so
-// nesting and keys are checked before decoding.
+// The limits of a configuration file.
 const (
 	maxDepth     = 32
 	maxKeys      = 10_000
@@ -28,77 +26,8 @@ var (
 	errExpandedStrings = fmt.Errorf("the values total more than %d MiB once their variables are expanded; use shorter variables", maxExpandedStrings>>20)
 )
 
-// checkText checks the nesting and the number of keys of JSON or TOML, in which separator follows each
-// key. Its counts need to hold only up to the first syntax error, where the decoder stops.
-func checkText(text []byte, separator byte) error {
-	isTOML := separator == '='
-	depth, keys := 0, 0
-	dots := 0       // in what may be a dotted key
-	header := false // the line is the header of a TOML table
-	lineStart := true
-	for i := 0; i < len(text); i++ {
-		c := text[i]
-		endsKey := c == separator || (c == ']' && header)
-		switch {
-		case endsKey:
-			if depth+dots > maxDepth {
-				return errTooDeep
-			}
-			keys += dots + 1
-			if keys > maxKeys {
-				return errTooManyKeys
-			}
-			if header {
-				depth, header = 0, false
-			}
-			dots = 0
-		case c == '[' || c == '{':
-			startsStatement := lineStart && depth == 0
-			if isTOML && startsStatement && c == '[' {
-				header = true
-			}
-			depth++
-			if depth > maxDepth {
-				return errTooDeep
-			}
-		case c == ']' || c == '}':
-			depth = max(depth-1, 0)
-		case c == '.':
-			dots++
-		case c == ',' || c == '\n':
-			dots = 0
-		case c == '"' || c == '\'':
-			i += stringSize(text[i:]) - 1
-		case c == '#':
-			comment, _, _ := bytes.Cut(text[i:], []byte("\n"))
-			i += len(comment) - 1
-		}
-		isIndentation := lineStart && (c == ' ' || c == '\t')
-		lineStart = c == '\n' || isIndentation
-	}
-	return nil
-}
-
-// stringSize returns the size, with quotes, of the JSON or TOML string with which text begins.
-func stringSize(text []byte) int {
-	quote := text[0]
-	delimiter := bytes.Repeat(text[:1], 3)
-	if !bytes.HasPrefix(text, delimiter) {
-		delimiter = text[:1]
-	}
-	for i := len(delimiter); i < len(text); i++ {
-		switch {
-		case text[i] == '\\' && quote == '"':
-			i++
-		case bytes.HasPrefix(text[i:], delimiter):
-			// A multi-line string may end with quotes, which precede its delimiter.
-			return len(text) - len(bytes.TrimLeft(text[i:], string(quote)))
-		}
-	}
-	return len(text)
-}
-
-// yamlUsage is how much of the limits a YAML document uses. An alias counts as the node that it repeats.
+// yamlUsage is how much of the limits a YAML document uses. An alias counts as the node that it repeats. YAML is
+// checked before decoding, because aliases and duplicate keys let a small file exhaust the decoder's memory.
 type yamlUsage struct{ keys, size int }
 
 // add counts a node that lies within depth collections.
@@ -146,9 +75,12 @@ func checkUniqueKeys(node *yaml.Node) error {
 	return nil
 }
 
-// checkSizes checks the keys and strings in a decoded value. name and field are the first two keys of
-// its path.
-func (f *file) checkSizes(v any, name, field string) error {
+// checkSizes checks the keys, the strings and the nesting of a decoded value that lies within depth collections.
+// name and field are the first two keys of its path.
+func (f *file) checkSizes(v any, depth int, name, field string) error {
+	if depth > maxDepth {
+		return fmt.Errorf("%s: %w", f.place(name, field), errTooDeep)
+	}
 	switch v := v.(type) {
 	case string:
 		if len(v) > maxValueSize {
@@ -156,11 +88,14 @@ func (f *file) checkSizes(v any, name, field string) error {
 		}
 	case []any:
 		for _, item := range v {
-			if err := f.checkSizes(item, name, field); err != nil {
+			if err := f.checkSizes(item, depth+1, name, field); err != nil {
 				return err
 			}
 		}
 	case map[string]any:
+		if f.keys += len(v); f.keys > maxKeys {
+			return fmt.Errorf("%s: %w", f.path, errTooManyKeys)
+		}
 		for _, key := range sortedKeys(v) {
 			name, field := name, field
 			if name == "" {
@@ -171,7 +106,7 @@ func (f *file) checkSizes(v any, name, field string) error {
 			if len(key) > maxKeySize {
 				return fmt.Errorf("%s: a key is longer than %d bytes; shorten it", f.place(name, field), maxKeySize)
 			}
-			if err := f.checkSizes(v[key], name, field); err != nil {
+			if err := f.checkSizes(v[key], depth+1, name, field); err != nil {
 				return err
 			}
 		}

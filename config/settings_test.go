@@ -72,7 +72,7 @@ func TestAllSettingsAreDocumented(t *testing.T) {
 	}
 	rows := map[string]string{} // the documented defaults
 	for _, row := range regexp.MustCompile("(?m)^\\|.*?\\| (`[a-z_`, ]+`) \\| (.*?) \\|").FindAllStringSubmatch(string(page), -1) {
-		values := strings.Split(strings.Trim(row[2], "`"), ", ")
+		values := strings.Split(strings.ReplaceAll(row[2], "`", ""), ", ")
 		for i, name := range strings.Split(row[1], ", ") {
 			rows[strings.Trim(name, "`")] = values[min(i, len(values)-1)]
 		}

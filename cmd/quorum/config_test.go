@@ -60,7 +60,7 @@ func TestSettingsPrecedence(t *testing.T) {
 		{"WHO=a\x01b", "run free -- true", exit.Usage, "FILE, line 3: label: must not contain"},
 		{"WHO=me", "status --spare one", exit.Usage, "must be an integer"},
 		{"WHO=me", "run held -- true", exit.Held, "held by"}, // wait: 0
-		{"WHO=me", "run --ttl 180SEC free -- true", exit.Usage, "--ttl 3m0s exceeds"},
+		{"WHO=me", "run --ttl 180s free -- true", exit.Usage, "--ttl 3m0s exceeds"},
 		{"WHO=me", "run --wait 10 held -- true", exit.Usage, `must be a duration like "30s"`},
 		{"WHO=me", "run --try free -- true", 0, ""},
 		{"WHO=me", "run --ttl 3m free -- true", exit.Usage, "exceeds --max-ttl (2m0s)"},

@@ -18,7 +18,6 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores"
 )
 
 // storeFlags selects the stores of a subcommand. During a membership change, the new set comes
@@ -128,7 +127,6 @@ func refineFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		switch {
 		case f.Value.Type() == "duration":
-			f.Value = durationFlag{f.Value}
 			if f.DefValue == "0s" {
 				f.DefValue = "" // keeps a zero default out of the help text
 			}
@@ -168,19 +166,6 @@ func checkLabel(text string) error {
 		return errors.New("must not contain line breaks, tabs or other control characters")
 	}
 	return nil
-}
-
-// durationFlag accepts the same formats as configuration files, such as "30 s" or "5 sec".
-type durationFlag struct{ pflag.Value }
-
-func (f durationFlag) Set(text string) error {
-	err := f.Value.Set(text)
-	if err != nil {
-		if d, failed := machinestores.ParseDuration(text); failed == nil {
-			return f.Value.Set(d.String())
-		}
-	}
-	return err
 }
 
 // checkKey rejects a key with surrounding whitespace, byte order marks or quotes. Environment

@@ -47,7 +47,7 @@ func TestEveryCommandWithStoresHasCallLimit(t *testing.T) {
 	}
 	set := stores(t)
 	t.Setenv("QUORUM_CALL_LIMIT", "2s")
-	if r := run(t, set, "config", "--call-limit", "3 s").expect(0); !strings.Contains(strings.Join(strings.Fields(r.stdout.String()), " "), "call_limit 3s --call-limit") {
+	if r := run(t, set, "config", "--call-limit", "3s").expect(0); !strings.Contains(strings.Join(strings.Fields(r.stdout.String()), " "), "call_limit 3s --call-limit") {
 		t.Errorf("quorum config does not show --call-limit:\n%s", r.stdout)
 	}
 	run(t, set, "run", "--call-limit", "20s", "job", "--", "true").expect(exit.Usage).mentions("--call-limit", "--ttl")

@@ -307,7 +307,7 @@ func TestErrorsAfterLeadingFlagsNameTheCause(t *testing.T) {
 	for args, want := range map[string]string{
 		"--store local --nonsense run k -- true": "unknown flag: --nonsense",
 		"--stor local run k -- true":             "use --store",
-		"--store local runn k -- true":           "use quorum run",
+		"--store local runn k -- true":           "did you mean run?",
 		"--store local":                          "--store needs a subcommand",
 	} {
 		run(t, stores(t), strings.Fields(args)...).expect(exit.Usage).mentions(want)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 
@@ -65,25 +64,14 @@ func flagError(cmd *cobra.Command, err error) error {
 	return exit.Usagef("%v; see %s --help", err, cmd.CommandPath())
 }
 
-// closestFlag returns the flag most similar to an unknown name, or "".
-func closestFlag(cmd *cobra.Command, name string) string {
-	var names []string
+// closestFlag returns the flag of which name is most likely a misspelling, or "".
+func closestFlag(cmd *cobra.Command, name string) (suggestion string) {
+	best := min(3, len(name)/2+1)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			names = append(names, f.Name)
+		if d := machinestores.EditDistance(name, f.Name); d < best && !f.Hidden && !opposite(name, f.Name) {
+			suggestion, best = f.Name, d
 		}
 	})
-	return closest(name, names)
-}
-
-// closest returns the candidate of which name is most likely a misspelling, or "".
-func closest(name string, candidates []string) (suggestion string) {
-	best := min(3, len(name)/2+1)
-	for _, candidate := range candidates {
-		if d := machinestores.EditDistance(name, candidate); d < best && !opposite(name, candidate) {
-			suggestion, best = candidate, d
-		}
-	}
 	return suggestion
 }
 
@@ -92,25 +80,14 @@ func opposite(a, b string) bool {
 	return strings.HasPrefix(min(a, b), "max") && strings.HasPrefix(max(a, b), "min")
 }
 
-// similarSubcommand returns the subcommand that name misspells or abbreviates, or "".
-func similarSubcommand(root *cobra.Command, name string) string {
-	var names []string
-	for _, sub := range root.Commands() {
-		if sub.IsAvailableCommand() {
-			names = append(names, sub.Name())
-		}
-	}
-	if i := slices.IndexFunc(names, func(full string) bool { return strings.HasPrefix(full, name) }); i >= 0 {
-		return names[i]
-	}
-	return closest(name, names)
-}
-
 // unknownSubcommand returns the error for a subcommand that does not exist.
 func unknownSubcommand(root *cobra.Command, name string) error {
-	lower := strings.ToLower(name)
-	if suggestion := cmp.Or(commandEquivalents[lower], similarSubcommand(root, lower)); suggestion != "" {
-		return exit.Usagef("unknown subcommand %q; use quorum %s", name, suggestion)
+	if equivalent := commandEquivalents[strings.ToLower(name)]; equivalent != "" {
+		return exit.Usagef("unknown subcommand %q; use quorum %s", name, equivalent)
+	}
+	root.SuggestionsMinimumDistance = 2 // cobra applies this default only to its own messages
+	if similar := root.SuggestionsFor(name); len(similar) > 0 {
+		return exit.Usagef("unknown subcommand %q; see quorum --help, or did you mean %s?", name, strings.Join(similar, " or "))
 	}
 	return exit.Usagef("unknown subcommand %q; see quorum --help", name)
 }

@@ -60,7 +60,7 @@ func TestUsageErrorsSuggestEquivalentFlags(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"ls": "use quorum list", "unlock": "use quorum release", "stauts": "use quorum status", "dance": "see quorum --help",
+		"ls": "use quorum list", "unlock": "use quorum release", "stauts": "did you mean status?", "dance": "see quorum --help",
 	} {
 		if got := run(t, "", name).expect(exit.Usage).stderr.String(); !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -78,8 +78,8 @@ func TestUsageErrorsNameTheCauseAndNothingUnrelated(t *testing.T) {
 		want string
 	}{
 		{[]string{"man"}, "see quorum --help"},
-		{[]string{"rnu"}, "use quorum run"},
-		{[]string{"STAT"}, "use quorum status"},
+		{[]string{"rnu"}, "did you mean run?"},
+		{[]string{"STAT"}, "did you mean status?"},
 		{[]string{"acquire", "--min-hold", "1s", "k"}, "see quorum acquire --help"},
 		{[]string{"status", "--min-ttl", "1s"}, "see quorum status --help"},
 		{[]string{"run", "deploy", "ls", "a b", "-n"}, "quorum run deploy -- ls 'a b' ..."},

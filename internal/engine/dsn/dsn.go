@@ -95,7 +95,7 @@ func Parse(text string) (*url.URL, error) {
 	u, err := parseURL(text)
 	var why string
 	if err != nil {
-		why = explainParseError(text, err)
+		why = explainParseError(text)
 	} else {
 		why = explainInvalid(u)
 	}
@@ -114,43 +114,16 @@ func Parse(text string) (*url.URL, error) {
 	return u, nil
 }
 
-const (
-	noScheme = "missing scheme; use scheme://host/path, such as redis://host:6379"
-	noPort   = "invalid port after the host; if the colon starts a password, escape the password's special characters: %2F for /, %3F for ?, %23 for #"
-)
+const noScheme = "missing scheme; use scheme://host/path, such as redis://host:6379"
 
 // explainParseError explains why text is not a URL. The parser's error would quote the text, including any
 // password.
-func explainParseError(text string, err error) string {
-	scheme, rest, _ := strings.Cut(text, ":")
-	if !startsWithScheme(scheme + ":/") {
+func explainParseError(text string) string {
+	if scheme, _, _ := strings.Cut(text, ":"); !startsWithScheme(scheme + ":/") {
 		return noScheme
 	}
-	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-		return "contains a control character, such as a line break"
-	}
-	rest = strings.TrimPrefix(rest, "//")
-	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
-		rest = rest[:end]
-	}
-	at := strings.LastIndex(rest, "@")
-	host := rest[at+1:]
-	colon := strings.LastIndex(host, ":")
-	switch {
-	case strings.HasPrefix(strings.ToUpper(host), "%2F"):
-		return "the host is a socket path; use postgres:///database?host=/run/postgresql, or unix:///path/redis.sock for Redis"
-	case errors.As(err, new(url.EscapeError)):
-		return "invalid percent escape; use %25 for a literal %"
-	case hostList().MatchString(host) && strings.Contains(host, "["):
-		return "a list of hosts cannot contain IPv6 addresses; use host names, such as a:5001,b:5002"
-	case hostList().MatchString(host) && colon >= 0 && colon < strings.LastIndex(host, ","):
-		return "only some hosts have a port; specify one for every host, such as a:5001,b:5002"
-	case colon >= 0 && strings.Trim(host[colon+1:], "0123456789") != "" && !strings.HasSuffix(host, "]"):
-		return noPort
-	case at >= 0:
-		return "invalid character in the user name, password or host; escape special characters in a password: %40 for @, %20 for a space"
-	}
-	return "invalid character or unmatched [ in the host"
+	return "invalid host, port or character; use scheme://user:password@host:port/path, with a numeric port for every host " +
+		"or for none, and escape the password's special characters: %25 for %, %2F for /, %3F for ?, %23 for #, %40 for @"
 }
 
 // explainInvalid explains why a URL is not a valid DSN for any store, or returns "".

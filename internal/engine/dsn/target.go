@@ -3,7 +3,6 @@ package dsn
 import (
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 )
 
@@ -37,11 +36,8 @@ func NewTarget(u *url.URL, nameOf func(*url.URL) string) Target {
 	return t
 }
 
-// Explain adds the store's name and hints to an opener's error, and masks secrets.
+// Explain adds the store's name to an opener's error, and masks secrets.
 func (t Target) Explain(err error) error {
-	if key := misspelledName(t.original.Query()); key != "" {
-		err = fmt.Errorf("%w; did you mean name instead of %s?", err, key)
-	}
 	if err = withoutSecrets(err, t.original); !strings.Contains(err.Error(), "store "+t.Name) { // the store's package may name it
 		err = fmt.Errorf("%s: %w", t.Name, err)
 	}
@@ -55,18 +51,6 @@ func openerQuery(u *url.URL) url.Values {
 		return u.Query()
 	}
 	return (&url.URL{RawQuery: strings.ReplaceAll(u.RawQuery, "+", "%2B")}).Query()
-}
-
-// misspelledName returns a parameter that is an anagram or case variant of "name", or "".
-func misspelledName(query url.Values) string {
-	for key := range query {
-		letters := []byte(strings.ToLower(key))
-		slices.Sort(letters)
-		if key != "name" && string(letters) == "aemn" {
-			return key
-		}
-	}
-	return ""
 }
 
 // WithHost returns a masked correction for a DSN such as redis:/host, or "" if the DSN has a host

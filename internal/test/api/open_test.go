@@ -275,12 +275,12 @@ func TestInvalidDSNsAreExplainedAndMasked(t *testing.T) {
 		"redis//10.0.0.1:6379":              `DSN "redis//10.0.0.1:6379": missing scheme`,
 		"redis//:s3cr3t@10.0.0.1:6379":      `DSN "xxxxx": missing scheme`,
 		"":                                  `option: the DSN is empty; use scheme://`,
-		"test://u:s3cr3t@a:port":            `DSN "test://xxxxx": invalid port after the host`,
-		"test://u:s3cr3t/x@a":               `DSN "test://xxxxx": invalid port after the host`,
-		"test://u:s3cr3t%zz@a":              `DSN "test://xxxxx": invalid percent escape`,
-		"test://u:s3cr3t<@a:1":              `DSN "test://xxxxx": invalid character in the user name, password or host`,
-		"test://a b:1":                      `DSN "test://xxxxx": invalid character or unmatched [ in the host`,
-		"test://u:s3cr3t@a:1\n":             `DSN "test://xxxxx": contains a control character`,
+		"test://u:s3cr3t@a:port":            `DSN "test://xxxxx": invalid host, port or character`,
+		"test://u:s3cr3t/x@a":               `DSN "test://xxxxx": invalid host, port or character`,
+		"test://u:s3cr3t%zz@a":              `DSN "test://xxxxx": invalid host, port or character`,
+		"test://u:s3cr3t<@a:1":              `DSN "test://xxxxx": invalid host, port or character`,
+		"test://a b:1":                      `DSN "test://xxxxx": invalid host, port or character`,
+		"test://u:s3cr3t@a:1\n":             `DSN "test://xxxxx": invalid host, port or character`,
 		"test://u:12/s3cr3t@a":              `DSN "test://xxxxx": unexpected @, : or // after the host`,
 		"test://u:12#s3cr3t@a":              `DSN "test://xxxxx": unexpected @, : or // after the host`,
 		"test://u:12?s3cr3t@a":              `DSN "test://xxxxx": unexpected @, : or // after the host`,
@@ -313,7 +313,6 @@ func TestDSNWithOneSlashGetsAHint(t *testing.T) {
 		"redis:///run/redis":          "refused",
 		"file:/directory?unknown=yes": "refused",
 		"redis:/u:s3cr3t@host/1":      "missing \"//\" before the host; use redis://u:xxxxx@host/1",
-		"file:/directory?nmae=a":      "refused; did you mean name instead of nmae?",
 	} {
 		_, err := quorum.Open(t.Context(), []string{text}, refuse)
 		if !errors.Is(err, quorum.ErrInvalidOption) || !strings.HasSuffix(err.Error(), want) || strings.Contains(err.Error(), "s3cr3t") {

@@ -31,7 +31,7 @@ func TestPeriodsHaveANameAndAnEnd(t *testing.T) {
 		{[]string{"day", "Day", " day", "day\r", `"day"`, "\ufeffDAY "}, "2026-12-27", "2026-12-28T01:00:00Z"},
 		{[]string{"week"}, "2026-W52", "2026-12-28T01:00:00Z"},
 		{[]string{"month"}, "2026-12", "2027-01-01T01:00:00Z"},
-		{[]string{"5m", "5 min", "5 Minutes", "300s", "@every 5m", "*/5 * * * *", "'*/5  *\t* * *'"}, "2026-12-28T00:30:00Z", "2026-12-28T00:35:00Z"},
+		{[]string{"5m", "300s", "@every 5m", "*/5 * * * *", "'*/5  *\t* * *'"}, "2026-12-28T00:30:00Z", "2026-12-28T00:35:00Z"},
 		{[]string{"1h30m"}, "2026-12-28T00:00:00Z", "2026-12-28T01:30:00Z"},
 		{[]string{"24h", "CRON_TZ=UTC @daily", "CRON_TZ=Europe/Berlin 0 1 * * *"}, "2026-12-28T00:00:00Z", "2026-12-29T00:00:00Z"},
 		{[]string{"@daily", "@DAILY", "0 0 * * *"}, "2026-12-27T01:00:00Z", "2026-12-28T01:00:00Z"},
@@ -67,7 +67,7 @@ func TestMistakesAreNotTakenAsNames(t *testing.T) {
 		"not expanded": {"$(JOB)", "${DATE}", "{{ ds }}", "$(date -I)", "`date`", "%F", "<tick>"},
 		"not a supported period": {
 			"daily", " daily", "Today", "1d", "2 weeks", "1d12h", "1h30", "1.5d", "PT5M", "0", "days", "day,", "Monday", "second", "quarter", "03:00",
-			"3pm", "23:59:00", "every day", "every 5 minutes", "every-5m", "everyday", "once a day", "biweekly", "dayly", "dy", "Mnth", "dya", "hourr",
+			"5 min", "5 Minutes", "3pm", "23:59:00", "every day", "every 5 minutes", "every-5m", "everyday", "once a day", "biweekly", "dayly", "dy", "Mnth", "dya", "hourr",
 		},
 		"whole number of seconds": {"500ms", "1.5s", "0s", "@every 0s"},
 		"invalid cron schedule":   {"* * *", "61 * * * *", "@reboot", "*-*-* 03:00:00", "TZ=UTC", "CRON_TZ=Nowhere 0 3 * * *", "0 0 3 * * *"},

@@ -41,7 +41,7 @@ func TestInvalidDSNSuggestsTheCorrectForm(t *testing.T) {
 		"sqlite:locks.db":             "sqlite:/file",
 		"sqlite:" + missing + "/x":    missing,
 		"zookeeper://h:1":             "redis://, rediss:// (TLS), redis+cluster://",
-		"redis://u:s3cret@h:port":     `DSN "redis://xxxxx": invalid port after the host`,
+		"redis://u:s3cret@h:port":     `DSN "redis://xxxxx": invalid host, port or character`,
 		"redis://a redis://b":         "2 DSNs; repeat --store",
 		"redis://:s3cret@a,redis://b": "2 DSNs; repeat --store",
 		"redis://a?name=a redis://:s3cret@b?name=b": "2 DSNs; repeat --store",
