@@ -32,7 +32,7 @@ func runDemo(t *testing.T, set string, duration time.Duration, args []string, pa
 	}
 }
 
-const demoAcquisitions = `(?m)^[1-9]\d* acquisitions`
+const demoAcquisitions = `(?m)^[1-9]\d* acquisition`
 
 func TestDemoShowsExclusionAndIncreasingTokensWhileStoresFail(t *testing.T) {
 	t.Parallel()

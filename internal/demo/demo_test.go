@@ -20,7 +20,7 @@ func TestDemoShowsIncreasingTokensWhileStoresFail(t *testing.T) {
 		for _, part := range []string{
 			`worker \d acquired the lock, token \d+, votes [a-e] [a-e] [a-e]`, `store [a-e] killed`, `store [a-e] restarted .* quarantined`,
 			`store [a-e] left quarantine`, `worker \d has a long job`,
-			`(?m)^overlaps: 0$`, `(?m)^tokens strictly increasing: yes \(\d+ tokens\)$`, `(?m)^[1-9]\d* acquisitions`,
+			`(?m)^overlaps: 0$`, `(?m)^tokens strictly increasing: yes \(\d+ tokens\)$`, `(?m)^[1-9]\d* acquisition`,
 		} {
 			if !regexp.MustCompile(part).MatchString(out.String()) {
 				t.Errorf("the output does not match %s:\n%s", part, &out)

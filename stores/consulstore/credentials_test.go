@@ -60,7 +60,7 @@ func TestReplacedCertificatesApplyToRunningStore(t *testing.T) {
 func TestMissingTokenIsARejectedLogin(t *testing.T) {
 	t.Parallel()
 	node := testserver.Consul(t, testserver.ConsulTokens(management))
-	s := acceptance.MustOpen(t, consulstore.Opener(), "consul://"+node.Addr)
+	s := acceptance.MustOpen(t, consulstore.Opener(), "consul://"+node.Addr+"?min-ttl=1s")
 	var err error
 	await(t, "the server to reject the login", func() bool {
 		_, err = s.Acquire(t.Context(), voteRequest("k", owner()))
