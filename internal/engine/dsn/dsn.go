@@ -114,7 +114,10 @@ func Parse(text string) (*url.URL, error) {
 	return u, nil
 }
 
-const noScheme = "missing scheme; use scheme://host/path, such as redis://host:6379"
+const (
+	noScheme       = "missing scheme; use scheme://host/path, such as redis://host:6379"
+	escapePassword = "escape special characters in a password: %25 for %, %2F for /, %3F for ?, %23 for #, %40 for @"
+)
 
 // explainParseError explains why text is not a URL. The parser's error would quote the text, including any
 // password.
@@ -122,8 +125,15 @@ func explainParseError(text string) string {
 	if scheme, _, _ := strings.Cut(text, ":"); !startsWithScheme(scheme + ":/") {
 		return noScheme
 	}
-	return "invalid host, port or character; use scheme://user:password@host:port/path, with a numeric port for every host " +
-		"or for none, and escape the password's special characters: %25 for %, %2F for /, %3F for ?, %23 for #, %40 for @"
+	_, rest, _ := strings.Cut(text, "://")
+	host, _, _ := strings.Cut(rest[strings.LastIndex(rest, "@")+1:], "/")
+	switch { // libpq accepts these two forms
+	case strings.HasPrefix(strings.ToUpper(host), "%2F"):
+		return "the host is a socket path; use postgres:///database?host=/run/postgresql, or unix:///path/redis.sock for Redis"
+	case hostList().MatchString(host):
+		return "in a list of hosts, use host names and a port for every host, such as a:5001,b:5002; " + escapePassword
+	}
+	return "invalid host, port or character; use scheme://user:password@host:port/path, and " + escapePassword
 }
 
 // explainInvalid explains why a URL is not a valid DSN for any store, or returns "".

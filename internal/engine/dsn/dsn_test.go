@@ -62,8 +62,8 @@ func TestParseExplainsTheFormatsOfDatabaseDrivers(t *testing.T) {
 		"jdbc:mysql:replication://a,b/db?password=secret": "JDBC",
 		"redis://h,password=secret":                       "outside the parameters",
 		"mongodb://u:secret@h/db?tls=true;w=1":            "separate parameters with &",
-		"mongodb://u:1,secret/x@h/db":                     "special characters",
-		"etcd://u:secret@a:1,b":                           "port for every host",
+		"mongodb://u:1,secret/x@h/db":                     "escape special characters",
+		"etcd://u:secret@a:1,b":                           "a port for every host",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("Parse(%q): %v, want an error with %q and no password", text, err, want)
