@@ -76,6 +76,14 @@ func TestAccessControl(t *testing.T) {
 		check(t, root.RunCommand(t.Context(), bson.M{"dropUser": "old"}).Err())
 		acceptance.AwaitRenewal(t, s, r)
 	})
+	t.Run("a rejected login is paused", func(t *testing.T) {
+		addUser(t, "paused", "paused", documented...)
+		acceptance.PausesLogins(t, mongostore.Opener(),
+			func(password string) string { return dsn("paused:"+password, "paused") },
+			func(password string) {
+				check(t, root.RunCommand(t.Context(), bson.D{{Key: "updateUser", Value: "paused"}, {Key: "pwd", Value: password}}).Err())
+			})
+	})
 	t.Run("TLS", func(t *testing.T) {
 		base, client := addUser(t, "tls", "tls", documented...), "&cert="+certs.Client.Cert+"&key="+certs.Client.Key
 		const quick = "&serverSelectionTimeoutMS=300"

@@ -10,6 +10,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
 // outageLimit is how long a client may find no primary, and exceeds an election. A client ignores a
@@ -27,6 +29,7 @@ type connector struct {
 	uri         url.URL
 	dialer      tlsDialer // nil if the MongoDB driver handles TLS
 	credentials func() *url.Userinfo
+	logins      kvstore.LoginPause
 
 	mu      sync.Mutex
 	current *attempt
@@ -85,6 +88,21 @@ func (c *connector) client(ctx context.Context) (*mongo.Client, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: resolving %s: %w", errNoPrimary, c.uri.Host, ctx.Err())
 	}
+}
+
+// unlessPaused calls send, unless the server has just rejected the login of the current client. That pauses every
+// command, because the MongoDB driver closes all its connections after a rejection.
+func (c *connector) unlessPaused(send func() error) error {
+	var user *url.Userinfo
+	c.mu.Lock()
+	if c.current != nil {
+		user = c.current.user
+	}
+	c.mu.Unlock()
+	return c.logins.Do(user, func() (bool, error) {
+		err := send()
+		return errors.Is(err, errLogin), err
+	})
 }
 
 func (c *connector) connect(a *attempt) {

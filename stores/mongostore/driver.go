@@ -26,7 +26,8 @@ const (
 // commits once, where Put and Get would commit twice.
 type driver struct {
 	client               func(context.Context) (*mongo.Client, error)
-	report               func(error) // receives the result of each command
+	report               func(error)                   // receives the result of each command
+	unlessPaused         func(send func() error) error // nil unless the store owns the client
 	database, collection string
 	skew                 time.Duration
 	primary              atomic.Pointer[hello] // nil unless a supported one was found
@@ -59,11 +60,20 @@ func (d *driver) run(ctx context.Context, command bson.D, result any) error {
 	if err != nil {
 		return err
 	}
-	response, err := client.Database(d.database).RunCommand(mongo.NewSessionContext(ctx, nil), bson.Raw(request)).Raw()
-	if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
-		<-ctx.Done() // the socket's deadline can fire first, and the caller would not recognize the timeout
+	var response bson.Raw
+	send := func() (err error) {
+		response, err = client.Database(d.database).RunCommand(mongo.NewSessionContext(ctx, nil), bson.Raw(request)).Raw()
+		if deadline, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(deadline) {
+			<-ctx.Done() // the socket's deadline can fire first, and the caller would not recognize the timeout
+		}
+		return d.explain(err)
 	}
-	if err = d.explain(err); errors.Is(err, errNoPrimary) {
+	if d.unlessPaused != nil {
+		err = d.unlessPaused(send)
+	} else {
+		err = send()
+	}
+	if errors.Is(err, errNoPrimary) {
 		d.primary.Store(nil) // the next call starts with findPrimary
 	}
 	d.report(err)

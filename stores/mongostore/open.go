@@ -77,7 +77,7 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
 	c.credentials = kvstore.Credentials(ctx, dsn)
-	store, err := newStore(query.Get("name"), &driver{client: c.client, report: c.report, database: database}, c.close, settings)
+	store, err := newStore(query.Get("name"), &driver{client: c.client, report: c.report, unlessPaused: c.unlessPaused, database: database}, c.close, settings)
 	if err != nil {
 		return nil, err
 	}
