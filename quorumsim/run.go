@@ -26,7 +26,7 @@ func Run(cfg Config, seed uint64) (*Report, error) {
 	if cfg.Script != "" {
 		job, err := parse(cfg)
 		if err != nil {
-			return nil, fmt.Errorf("quorumsim: script %w", err)
+			return nil, fmt.Errorf("quorumsim: script: %w", err)
 		}
 		cfg.Job = job
 	}

@@ -110,7 +110,7 @@ func TestParseRejectsInvalidFields(t *testing.T) {
 		{"stores: [x, y, z]\nfaults: [{kind: crash, stores: [a]}]", `faults: entry 1: stores: "a" is not one of x, y, z`},
 		{"script: 1s 0 steal k0", `script: line 1: "steal k0" is not one of: acquire`},
 		{"script: 1s 0 acquire k0 wait=soon", "script: line 1: wait=soon: must be a positive duration"},
-		{"script: 1s 0 acquire k0 ttl=2m", "script: line 1: ttl=2m: must be between 100ms and max-ttl, 1m0s"},
+		{"script: 1s 0 acquire k0 ttl=2m", "script: line 1: ttl=2m: must be between 100ms and the maximum TTL, 1m0s"},
 		{"script: 1s 0 acquire k0 quickly", `script: line 1: "quickly" is not one of wait=D`},
 		{"script: 1s 0 extend k0 never", `script: line 1: extend TTL "never"`},
 	} {

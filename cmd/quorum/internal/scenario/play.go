@@ -51,7 +51,7 @@ func (f *File) program() func(*sim.Client) {
 		}
 		p := &player{c: c, began: began[c.ID()], held: map[int]*sim.Lease{}}
 		for _, s := range f.steps {
-			if s.client == c.ID() && s.at >= p.elapsed() {
+			if s.Client == c.ID() && s.At >= p.elapsed() {
 				p.steps = append(p.steps, s)
 			}
 		}
@@ -68,7 +68,7 @@ func (p *player) next() {
 	}
 	s := p.steps[0]
 	p.steps = p.steps[1:]
-	p.c.After(s.at-p.elapsed(), func() {
+	p.c.After(s.At-p.elapsed(), func() {
 		if !p.c.Stopping() {
 			p.do(&s)
 		}
@@ -76,19 +76,19 @@ func (p *player) next() {
 }
 
 func (p *player) do(s *step) {
-	l := p.held[s.key()]
+	l := p.held[s.request.Key]
 	switch {
-	case s.verb == "acquire":
+	case s.Verb == "acquire":
 		p.acquire(s)
 		return
 	case l == nil:
-	case s.verb == "write":
-		l.Write(s.anyway)
-	case s.verb == "extend":
-		l.Extend(1, s.ttl)
-	case s.verb == "cancel":
+	case s.Verb == "write":
+		l.Write(s.writesAnyway())
+	case s.Verb == "extend":
+		l.Extend(1, s.TTL)
+	case s.Verb == "cancel":
 		l.Cancel()
-	case s.verb == "release":
+	case s.Verb == "release":
 		l.Release()
 	}
 	p.next()
@@ -97,8 +97,8 @@ func (p *player) do(s *step) {
 // acquire resumes the script when the acquisition succeeds or fails, or immediately if the next
 // step cancels it.
 func (p *player) acquire(s *step) {
-	continued := len(p.steps) > 0 && p.steps[0].verb == "cancel"
-	p.held[s.key()] = p.c.Acquire(s.request, func(_ *sim.Lease, n core.Notice) {
+	continued := len(p.steps) > 0 && p.steps[0].Verb == "cancel"
+	p.held[s.request.Key] = p.c.Acquire(s.request, func(_ *sim.Lease, n core.Notice) {
 		if !continued && (n.Kind == core.NoticeAcquired || n.Kind == core.NoticeFailed) {
 			continued = true
 			p.next()
