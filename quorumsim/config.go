@@ -1,10 +1,10 @@
 package quorumsim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
@@ -79,26 +79,17 @@ func Unanimous(votes uint32, stores int) bool { return bits.OnesCount32(votes) =
 
 // withDefaults returns the configuration with defaults in place of zero fields.
 func (c Config) withDefaults() Config {
-	or := func(p *time.Duration, d time.Duration) {
-		if *p == 0 {
-			*p = d
-		}
-	}
-	if c.Clients == 0 {
-		c.Clients = 3
-	}
-	if c.Stores == 0 {
-		c.Stores = 5
-	}
+	c.Clients = cmp.Or(c.Clients, 3)
+	c.Stores = cmp.Or(c.Stores, 5)
 	if c.Strategy == nil {
 		c.Strategy = Majority
 	}
-	or(&c.Duration, time.Minute)
-	or(&c.TTL, core.DefaultTTL)
-	or(&c.MaxTTL, max(core.DefaultMaxTTL, c.TTL))
-	or(&c.RenewEvery, core.DefaultRenewEvery(c.TTL))
+	c.Duration = cmp.Or(c.Duration, time.Minute)
+	c.TTL = cmp.Or(c.TTL, core.DefaultTTL)
+	c.MaxTTL = cmp.Or(c.MaxTTL, max(core.DefaultMaxTTL, c.TTL))
+	c.RenewEvery = cmp.Or(c.RenewEvery, core.DefaultRenewEvery(c.TTL))
 	if !c.Swarm {
-		or(&c.Latency, time.Millisecond)
+		c.Latency = cmp.Or(c.Latency, time.Millisecond)
 	}
 	return c
 }
@@ -138,10 +129,7 @@ func (c Config) simConfig() (sim.Config, error) {
 	if c.plan != nil {
 		out.Swarm, out.Plan = false, *c.plan
 	}
-	if err := out.Check(); err != nil {
-		return out, errors.New(strings.TrimPrefix(err.Error(), "sim: "))
-	}
-	return out, nil
+	return out, out.Check()
 }
 
 // tabulate converts a strategy to a table and checks that it is monotonic. [sim.Config.Check]

@@ -66,17 +66,6 @@ type Fault struct {
 	PPM     int64         // for Lossy, ClockRate and Drift, in ppm; negative is slow
 }
 
-// affectsClients and affectsNetwork report what a kind of fault affects; all others affect stores.
-func (k FaultKind) affectsClients() bool { return k == Pause || k == Kill || k == Drift || k == Doze }
-
-func (k FaultKind) affectsNetwork() bool {
-	switch k {
-	case Partition, PartitionAsk, PartitionReply, Isolate, Clog, Lossy, Echo, Split:
-		return true
-	}
-	return false
-}
-
 // simFault translates the fault for package sim.
 func (f Fault) simFault(stores int, duration time.Duration) (sim.Fault, error) {
 	kind, err := f.Kind.simKind()
@@ -92,9 +81,9 @@ func (f Fault) simFault(stores int, duration time.Duration) (sim.Fault, error) {
 		return sim.Fault{}, fmt.Errorf("%s at %v: must start between 0s and the end of the run, %v", f.Kind, f.From, duration)
 	case to < f.From:
 		return sim.Fault{}, fmt.Errorf("%s from %v to %v ends before it begins", f.Kind, f.From, to)
-	case f.Stores != nil && f.Kind.affectsClients():
+	case f.Stores != nil && kind.AffectsClients():
 		return sim.Fault{}, fmt.Errorf("%s at %v applies to clients, not stores", f.Kind, f.From)
-	case f.Clients != nil && !f.Kind.affectsClients() && !f.Kind.affectsNetwork():
+	case f.Clients != nil && !kind.AffectsClients() && !kind.AffectsNetwork() && f.Kind != Split:
 		return sim.Fault{}, fmt.Errorf("%s at %v applies to stores, not clients", f.Kind, f.From)
 	case f.Kind == Lossy && (f.PPM < 0 || f.PPM > 1_000_000):
 		return sim.Fault{}, fmt.Errorf("%s at %v: PPM %d must be between 0 and 1,000,000", f.Kind, f.From, f.PPM)
@@ -106,7 +95,7 @@ func (f Fault) simFault(stores int, duration time.Duration) (sim.Fault, error) {
 	case ClockStep, ClockLeap, Drop, Evict, Flush:
 		out.For = 0
 	}
-	if f.Kind.affectsClients() {
+	if kind.AffectsClients() {
 		return out, nil
 	}
 	out.Stores = core.Full(stores)

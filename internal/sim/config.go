@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -87,41 +88,29 @@ type Work struct {
 
 // withDefaults returns the configuration with defaults in place of zero fields.
 func (c Config) withDefaults() Config {
-	orInt := func(p *int, n int) {
-		if *p == 0 {
-			*p = n
-		}
-	}
-	or := func(p *time.Duration, d time.Duration) {
-		if *p == 0 {
-			*p = d
-		}
-	}
 	if c.Stores == 0 && c.Rule != nil && c.Zones == 0 {
 		c.Stores = c.Rule.N()
 	}
-	orInt(&c.Stores, 5)
-	orInt(&c.Clients, 4)
-	orInt(&c.Keys, 2)
+	c.Stores = cmp.Or(c.Stores, 5)
+	c.Clients = cmp.Or(c.Clients, 4)
+	c.Keys = cmp.Or(c.Keys, 2)
 	if c.Rule == nil && c.Stores > 0 && c.Stores <= core.MaxMembers {
 		c.Rule = core.Majority(c.members())
 	}
-	or(&c.TTL, 10*time.Second)
-	or(&c.MaxTTL, 2*c.TTL)
-	or(&c.RenewEvery, core.DefaultRenewEvery(c.TTL))
-	or(&c.CallLimit, core.DefaultCallLimit(c.TTL, c.members()))
-	or(&c.ReleaseLimit, core.DefaultReleaseLimit)
-	or(&c.BackoffMin, core.DefaultBackoffMin)
-	or(&c.BackoffMax, core.DefaultBackoffMax)
-	or(&c.DriftFixed, core.DefaultDriftFixed("linux")) // a seed gives the same run on every system
-	if c.DriftPPM == 0 {
-		c.DriftPPM = core.DefaultDriftRate * million
-	}
-	or(&c.Duration, 20*time.Second)
-	or(&c.Work.Think, 500*time.Millisecond)
-	or(&c.Work.Hold, 3*c.TTL)
-	or(&c.Work.Wait, 2*c.TTL)
-	or(&c.Work.Write, max(c.Work.Hold/4, time.Millisecond))
+	c.TTL = cmp.Or(c.TTL, 10*time.Second)
+	c.MaxTTL = cmp.Or(c.MaxTTL, 2*c.TTL)
+	c.RenewEvery = cmp.Or(c.RenewEvery, core.DefaultRenewEvery(c.TTL))
+	c.CallLimit = cmp.Or(c.CallLimit, core.DefaultCallLimit(c.TTL, c.members()))
+	c.ReleaseLimit = cmp.Or(c.ReleaseLimit, core.DefaultReleaseLimit)
+	c.BackoffMin = cmp.Or(c.BackoffMin, core.DefaultBackoffMin)
+	c.BackoffMax = cmp.Or(c.BackoffMax, core.DefaultBackoffMax)
+	c.DriftFixed = cmp.Or(c.DriftFixed, core.DefaultDriftFixed("linux")) // a seed gives the same run on every system
+	c.DriftPPM = cmp.Or(c.DriftPPM, core.DefaultDriftRate*million)
+	c.Duration = cmp.Or(c.Duration, 20*time.Second)
+	c.Work.Think = cmp.Or(c.Work.Think, 500*time.Millisecond)
+	c.Work.Hold = cmp.Or(c.Work.Hold, 3*c.TTL)
+	c.Work.Wait = cmp.Or(c.Work.Wait, 2*c.TTL)
+	c.Work.Write = cmp.Or(c.Work.Write, max(c.Work.Hold/4, time.Millisecond))
 	return c
 }
 
@@ -157,28 +146,28 @@ func (c Config) Check() error {
 	f := c.withDefaults()
 	switch {
 	case f.Stores < 1 || f.Stores > core.MaxMembers:
-		return fmt.Errorf("sim: %d stores: must be between 1 and %d", f.Stores, core.MaxMembers)
+		return fmt.Errorf("%d stores: must be between 1 and %d", f.Stores, core.MaxMembers)
 	case f.Zones < 0 || (f.Zones > 0 && f.Stores%f.Zones != 0):
-		return fmt.Errorf("sim: %d stores cannot be divided into %d equal zones", f.Stores, f.Zones)
+		return fmt.Errorf("%d stores cannot be divided into %d equal zones", f.Stores, f.Zones)
 	case f.Rule.N() != f.members():
-		return fmt.Errorf("sim: the strategy covers %d members, but the set has %d", f.Rule.N(), f.members())
+		return fmt.Errorf("the strategy covers %d members, but the set has %d", f.Rule.N(), f.members())
 	case f.Clients < 1 || f.Keys < 1:
-		return fmt.Errorf("sim: %d clients and %d keys: at least one of each is required", f.Clients, f.Keys)
+		return fmt.Errorf("%d clients and %d keys: at least one of each is required", f.Clients, f.Keys)
 	case f.Clients > maxClients || f.Keys > maxClients:
-		return fmt.Errorf("sim: %d clients and %d keys: at most %d of each are supported", f.Clients, f.Keys, maxClients)
+		return fmt.Errorf("%d clients and %d keys: at most %d of each are supported", f.Clients, f.Keys, maxClients)
 	case f.TTL < 100*time.Millisecond || f.MaxTTL < f.TTL || f.MaxTTL > time.Hour:
-		return fmt.Errorf("sim: TTL %v and MaxTTL %v: must satisfy 100 ms <= TTL <= MaxTTL <= 1 h", f.TTL, f.MaxTTL)
+		return fmt.Errorf("TTL %v and MaxTTL %v: must satisfy 100 ms <= TTL <= MaxTTL <= 1 h", f.TTL, f.MaxTTL)
 	case f.Queues && (!f.Watches || f.Zones > 0):
-		return fmt.Errorf("sim: queues require watches and are not supported with nested sets")
+		return fmt.Errorf("queues require watches and are not supported with nested sets")
 	case f.RenewEvery > f.TTL/2:
-		return fmt.Errorf("sim: renewal interval %v must be at most half of the TTL, %v, to leave time for a retry", f.RenewEvery, f.TTL)
+		return fmt.Errorf("renewal interval %v must be at most half of the TTL, %v, to leave time for a retry", f.RenewEvery, f.TTL)
 	case f.Duration < 0 || f.Duration > 24*time.Hour:
-		return fmt.Errorf("sim: duration %v must be between 0s and 24h", f.Duration)
+		return fmt.Errorf("duration %v must be between 0s and 24h", f.Duration)
 	case f.DriftPPM < 0 || f.DriftPPM >= million:
-		return fmt.Errorf("sim: drift of %d ppm must be between 0 and 999,999", f.DriftPPM)
+		return fmt.Errorf("drift of %d ppm must be between 0 and 999,999", f.DriftPPM)
 	}
 	if a, b, split := f.Rule.Split(); split && !f.Mutant.Has(DisjointQuorums) {
-		return fmt.Errorf("sim: the strategy allows disjoint quorums %s and %s", letters(a), letters(b))
+		return fmt.Errorf("the strategy allows disjoint quorums %s and %s", letters(a), letters(b))
 	}
 	for _, fault := range f.Plan.Faults {
 		if err := f.checkFault(fault); err != nil {
@@ -190,23 +179,23 @@ func (c Config) Check() error {
 
 func (c *Config) checkFault(f Fault) error {
 	if f.Kind >= faultKinds {
-		return fmt.Errorf("sim: unknown fault kind %d", f.Kind)
+		return fmt.Errorf("unknown fault kind %d", f.Kind)
 	}
 	if f.At < 0 || f.For < 0 {
-		return fmt.Errorf("sim: %v: the start time and duration must not be negative", f)
+		return fmt.Errorf("%v: the start time and duration must not be negative", f)
 	}
 	if f.Stores&^core.Full(c.Stores) != 0 {
-		return fmt.Errorf("sim: %v: there are only %d stores", f, c.Stores)
+		return fmt.Errorf("%v: there are only %d stores", f, c.Stores)
 	}
-	if !f.Kind.affectsClients() && f.Stores == 0 {
-		return fmt.Errorf("sim: %v: at least one store is required", f)
+	if !f.Kind.AffectsClients() && f.Stores == 0 {
+		return fmt.Errorf("%v: at least one store is required", f)
 	}
 	if f.Rate <= -million || f.Rate > 100*million {
-		return fmt.Errorf("sim: %v: the rate is out of range", f)
+		return fmt.Errorf("%v: the rate is out of range", f)
 	}
 	for _, i := range f.Clients {
 		if i < 0 || i >= c.Clients {
-			return fmt.Errorf("sim: %v: there are only %d clients", f, c.Clients)
+			return fmt.Errorf("%v: there are only %d clients", f, c.Clients)
 		}
 	}
 	return nil

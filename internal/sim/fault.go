@@ -55,8 +55,8 @@ const FaultKinds = int(faultKinds)
 
 func (k FaultKind) String() string { return faultNames[k] }
 
-// affectsClients reports whether a fault affects clients rather than stores.
-func (k FaultKind) affectsClients() bool { return k == Pause || k == Kill || k == Drift || k == Doze }
+// AffectsClients reports whether a fault affects clients rather than stores.
+func (k FaultKind) AffectsClients() bool { return k == Pause || k == Kill || k == Drift || k == Doze }
 
 // affectsLinks reports whether a fault affects the messages between particular clients and stores.
 // Isolate does not count, because it affects the messages of all others.
@@ -67,6 +67,9 @@ func (k FaultKind) affectsLinks() bool {
 	}
 	return false
 }
+
+// AffectsNetwork reports whether a fault affects the messages between clients and stores.
+func (k FaultKind) AffectsNetwork() bool { return k.affectsLinks() || k == Isolate }
 
 // mayLoseData reports whether a store must assume afterward that it has lost data.
 func (k FaultKind) mayLoseData() bool {
@@ -92,7 +95,7 @@ func (f Fault) String() string {
 	if f.For > 0 {
 		fmt.Fprintf(&b, " for %v", f.For)
 	}
-	if !f.Kind.affectsClients() {
+	if !f.Kind.AffectsClients() {
 		b.WriteString(", stores ")
 		b.WriteString(letters(f.Stores))
 	}

@@ -38,10 +38,10 @@ func drawFault(t *rapid.T, cfg *Config, kinds []FaultKind) Fault {
 		return time.Duration(rapid.IntRange(0, limit).Draw(t, name)) * time.Millisecond
 	}
 	f := Fault{Kind: rapid.SampledFrom(kinds).Draw(t, "kind"), At: ms("at", 6000), For: ms("for", 3000)}
-	if !f.Kind.affectsClients() {
+	if !f.Kind.AffectsClients() {
 		f.Stores = core.Mask(rapid.IntRange(1, 1<<cfg.Stores-1).Draw(t, "stores"))
 	}
-	if f.Kind.affectsClients() || f.Kind <= Clog || f.Kind == Lossy || f.Kind == Echo {
+	if f.Kind.AffectsClients() || f.Kind <= Clog || f.Kind == Lossy || f.Kind == Echo {
 		f.Clients = []int{rapid.IntRange(0, cfg.Clients-1).Draw(t, "client")}
 	}
 	switch f.Kind {

@@ -172,7 +172,7 @@ func (d *planGenerator) allowed(k FaultKind) bool {
 func (d *planGenerator) fault(k FaultKind) Fault {
 	cfg := d.cfg
 	f := Fault{Kind: k, At: d.duration(cfg.Duration), For: d.duration(2 * cfg.TTL)}
-	if !k.affectsClients() {
+	if !k.AffectsClients() {
 		f.Stores = core.Mask(0).With(d.pick(cfg.Stores))
 		for i := range cfg.Stores {
 			if d.pick(3) == 2 {
@@ -180,9 +180,9 @@ func (d *planGenerator) fault(k FaultKind) Fault {
 			}
 		}
 	}
-	if k.affectsClients() || k.affectsLinks() {
+	if k.AffectsClients() || k.affectsLinks() {
 		singleClient := d.pick(2) == 1 // otherwise the links of all clients are affected
-		if singleClient || k.affectsClients() {
+		if singleClient || k.AffectsClients() {
 			f.Clients = []int{d.pick(cfg.Clients)}
 		}
 	}

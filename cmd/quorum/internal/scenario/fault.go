@@ -3,6 +3,7 @@ package scenario
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,16 +21,11 @@ type fault struct {
 	By      string   `yaml:"by"`      // a duration or a percentage, depending on Kind
 }
 
-// kindName returns the name of a kind of fault in files.
-func kindName(k sim.FaultKind) string {
-	return strings.ReplaceAll(strings.ReplaceAll(k.String(), " of ", "-"), " ", "-")
-}
-
 // Kinds returns the names of all kinds of faults in files.
 func Kinds() []string {
 	var names []string
 	for k := range sim.FaultKind(sim.FaultKinds) {
-		names = append(names, kindName(k))
+		names = append(names, strings.NewReplacer(" of ", "-", " ", "-").Replace(k.String()))
 	}
 	return names
 }
@@ -49,13 +45,9 @@ func (f *File) faults(c *sim.Config) error {
 }
 
 func (f *fault) read(file *File, c *sim.Config) (sim.Fault, error) {
-	out := sim.Fault{At: time.Duration(f.At), For: time.Duration(f.For)}
-	for k := range sim.FaultKind(sim.FaultKinds) {
-		if kindName(k) == f.Kind {
-			out.Kind = k
-		}
-	}
-	if kindName(out.Kind) != f.Kind {
+	kind := slices.Index(Kinds(), f.Kind)
+	out := sim.Fault{Kind: sim.FaultKind(kind), At: time.Duration(f.At), For: time.Duration(f.For)}
+	if kind < 0 {
 		return out, fmt.Errorf("kind: %q is not one of %s", f.Kind, strings.Join(Kinds(), ", "))
 	}
 	if out.At > c.Duration {
@@ -76,31 +68,14 @@ func (f *fault) read(file *File, c *sim.Config) (sim.Fault, error) {
 		out.Clients = append(out.Clients, i)
 	}
 	switch {
-	case affectsClients(out.Kind) && f.Stores != nil:
+	case out.Kind.AffectsClients() && f.Stores != nil:
 		return out, fmt.Errorf("stores: %s applies to clients, not stores", f.Kind)
-	case affectsNetwork(out.Kind) && f.Stores == nil:
+	case out.Kind.AffectsNetwork() && f.Stores == nil:
 		out.Stores, out.Writes = core.Full(c.Stores), out.Kind == sim.Clog
-	case !affectsClients(out.Kind) && f.Stores == nil:
+	case !out.Kind.AffectsClients() && f.Stores == nil:
 		return out, fmt.Errorf("stores: %s requires at least one store", f.Kind)
 	}
 	return out, f.amount(&out)
-}
-
-// affectsNetwork reports whether a fault affects the messages between clients and stores.
-func affectsClients(k sim.FaultKind) bool {
-	switch k {
-	case sim.Pause, sim.Kill, sim.Drift, sim.Doze:
-		return true
-	}
-	return false
-}
-
-func affectsNetwork(k sim.FaultKind) bool {
-	switch k {
-	case sim.Partition, sim.PartitionRequest, sim.PartitionReply, sim.Clog, sim.Isolate, sim.Lossy, sim.Echo:
-		return true
-	}
-	return false
 }
 
 // amount parses By, which is a duration, a percentage or unused, depending on the kind.

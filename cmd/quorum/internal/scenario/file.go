@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v4"
@@ -124,15 +123,9 @@ func (f *File) build() error {
 	if err := f.counts(&c); err != nil {
 		return err
 	}
-	if c.TTL == 0 {
-		c.TTL = core.DefaultTTL
-	}
-	if c.MaxTTL == 0 {
-		c.MaxTTL = max(core.DefaultMaxTTL, c.TTL)
-	}
-	if c.Duration == 0 {
-		c.Duration = time.Minute
-	}
+	c.TTL = cmp.Or(c.TTL, core.DefaultTTL)
+	c.MaxTTL = cmp.Or(c.MaxTTL, max(core.DefaultMaxTTL, c.TTL))
+	c.Duration = cmp.Or(c.Duration, time.Minute)
 	c.Plan.Noise = f.Network.noise()
 	for _, part := range []struct {
 		field string
@@ -146,17 +139,14 @@ func (f *File) build() error {
 		}
 	}
 	if err := c.Check(); err != nil {
-		return errors.New(strings.TrimPrefix(err.Error(), "sim: "))
+		return err
 	}
 	f.config = c
 	return nil
 }
 
 func (n *network) noise() sim.Noise {
-	base := time.Duration(n.Latency)
-	if base == 0 {
-		base = time.Millisecond
-	}
+	base := cmp.Or(time.Duration(n.Latency), time.Millisecond)
 	return sim.Noise{
 		Base: base, Spread: time.Duration(n.Jitter), Loss: uint64(n.Loss), Double: uint64(n.Doubled),
 		Late: uint64(n.Late), LateBy: time.Duration(n.LateBy),

@@ -36,10 +36,8 @@ func fileModes() []string {
 // Source returns the file of a failure mode, or nil if it has none. The simulator's own test
 // scenarios have none, because Parse does not accept their language.
 func Source(name string) []byte {
-	if text, err := modes.ReadFile("modes/" + name + ".yaml"); err == nil {
-		return text
-	}
-	return nil
+	text, _ := modes.ReadFile("modes/" + name + ".yaml")
+	return text
 }
 
 // Mode is a failure mode that was simulated.
@@ -61,7 +59,7 @@ func (f *File) Mode(part Range) (*Mode, error) {
 
 // Play simulates a failure mode.
 func Play(name string) (*Mode, error) {
-	if text, err := modes.ReadFile("modes/" + name + ".yaml"); err == nil {
+	if text := Source(name); text != nil {
 		f, err := Parse(text)
 		if err != nil {
 			return nil, err
@@ -81,10 +79,8 @@ func Play(name string) (*Mode, error) {
 
 // Title returns the title of a failure mode.
 func Title(name string) string {
-	if text, err := modes.ReadFile("modes/" + name + ".yaml"); err == nil {
-		if f, err := Parse(text); err == nil {
-			return f.Title
-		}
+	if f, err := Parse(Source(name)); err == nil {
+		return f.Title
 	}
 	if s, err := sim.Named(name); err == nil {
 		return s.Title

@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -86,9 +87,7 @@ func (r *seedRunner) one(seed uint64) {
 		r.nondeterministic = append(r.nondeterministic, seed)
 	}
 	if len(report.Violations) > 0 {
-		at, _ := slices.BinarySearchFunc(r.failed, seed, func(o *sim.Report, seed uint64) int {
-			return int(min(max(int64(o.Seed)-int64(seed), -1), 1))
-		})
+		at, _ := slices.BinarySearchFunc(r.failed, seed, func(o *sim.Report, seed uint64) int { return cmp.Compare(o.Seed, seed) })
 		r.failed = slices.Insert(r.failed, at, report)
 	}
 	r.progress.step(r.total.Runs, len(r.failed))

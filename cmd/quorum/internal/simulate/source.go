@@ -125,7 +125,7 @@ func (w *randomSource) check(given func(flag string) bool) error {
 		return exit.Usagef("--drift: %v", err)
 	}
 	if err := w.base.Check(); err != nil {
-		return exit.Usagef("%s", strings.TrimPrefix(err.Error(), "sim: "))
+		return exit.Usagef("%v", err)
 	}
 	return nil
 }
