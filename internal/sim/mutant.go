@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"strings"
-
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/model"
 )
@@ -44,17 +42,6 @@ var mutantNames = [...]string{
 	"fence looks away", "refills outlive close", "a composite rolls back by itself", "shares with all",
 	"twins unseen", "owners repeat", "promotes beside readers", "demotes unmarked", "turns never end", "a turn is kept from older waiters", "force spares the others",
 	"no repairs", "raises by whole steps", "redlock",
-}
-
-// String names the bugs of the set.
-func (m Mutant) String() string {
-	var names []string
-	for i, name := range mutantNames {
-		if m.Has(1 << i) {
-			names = append(names, name)
-		}
-	}
-	return strings.Join(names, ", ")
 }
 
 // Has reports whether the set includes a bug.

@@ -56,16 +56,6 @@ func Scenarios() []string {
 	return names
 }
 
-// Source returns the text of a built-in scenario without its recorded result, or nil.
-func Source(name string) []byte {
-	text, err := library.ReadFile("testdata/" + name + ".txt")
-	if err != nil {
-		return nil
-	}
-	input, _, _ := strings.Cut(string(text), "\n----\n")
-	return []byte(input + "\n")
-}
-
 // Named returns a built-in scenario.
 func Named(name string) (*Scenario, error) {
 	text, err := library.ReadFile("testdata/" + name + ".txt")
@@ -89,7 +79,7 @@ func (s *Scenario) Play() *Report {
 		c := sim.clients[a.Client]
 		sim.push(event{at: a.At, kind: hook, fn: func() { c.After(0, func() { a.do(c, &held[c.id]) }) }})
 	}
-	sim.run()
+	sim.Run()
 	if sim.trace != nil {
 		sim.trace.Names = s.Clients
 	}

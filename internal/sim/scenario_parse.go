@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -88,14 +90,7 @@ func (p *parser) at(w []string) error {
 	return p.fault(f, w)
 }
 
-func (p *parser) client(name string) int {
-	for i, c := range p.s.Clients {
-		if c == name {
-			return i
-		}
-	}
-	return -1
-}
+func (p *parser) client(name string) int { return slices.Index(p.s.Clients, name) }
 
 // action parses an action of a client.
 func (p *parser) action(a Action, w []string) error {
@@ -206,35 +201,26 @@ func percentToPPM(percent string) (int64, error) {
 	if err != nil || x < -100 || x > 10_000 {
 		return 0, fmt.Errorf("%q is not a percentage between -100 and 10000", percent)
 	}
-	if x < 0 {
-		return -int64(-x*10_000 + 0.5), nil
-	}
-	return int64(x*10_000 + 0.5), nil
+	return int64(math.Round(x * 10_000)), nil
 }
 
 // settings are the lines of a scenario that configure its simulation.
 var settings = map[string]func(s *Scenario, w []string) error{
 	"stores":   func(s *Scenario, w []string) error { return parseInt(w, &s.Config.Stores, 1, core.MaxMembers) },
-	"quorum":   parseQuorum,
 	"clients":  parseClients,
 	"ttl":      func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.TTL) },
 	"max ttl":  func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.MaxTTL) },
-	"renew":    parseRenew,
 	"order":    parseOrder,
 	"call":     func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.CallLimit) },
 	"until":    func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.Duration) },
-	"latency":  func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.Plan.Noise.Base) },
-	"spread":   func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.Plan.Noise.Spread) },
 	"late by":  func(s *Scenario, w []string) error { return parseDuration(w, &s.Config.Plan.Noise.LateBy) },
 	"late":     func(s *Scenario, w []string) error { return parsePercent(w, &s.Config.Plan.Noise.Late) },
-	"loss":     func(s *Scenario, w []string) error { return parsePercent(w, &s.Config.Plan.Noise.Loss) },
 	"doubled":  func(s *Scenario, w []string) error { return parsePercent(w, &s.Config.Plan.Noise.Double) },
 	"drift":    parseDrift,
 	"watches":  func(s *Scenario, w []string) error { s.Config.Watches = true; return noArgs(w) },
 	"queues":   func(s *Scenario, w []string) error { s.Config.Watches, s.Config.Queues = true, true; return noArgs(w) },
 	"unsteady": func(s *Scenario, w []string) error { s.Config.UnboundedDrift = true; return noArgs(w) },
 	"spares":   func(s *Scenario, w []string) error { s.Config.ReplaceWithUnused = true; return noArgs(w) },
-	"settles":  func(s *Scenario, w []string) error { s.Config.Open = false; return noArgs(w) },
 	"mistake":  parseBug,
 	"show":     func(s *Scenario, w []string) error { s.Show = append(s.Show, w...); return nil },
 	"breaks":   func(s *Scenario, w []string) error { s.Breaks = append(s.Breaks, strings.Join(w, " ")); return nil },
@@ -294,19 +280,6 @@ func parsePercent(w []string, to *uint64) error {
 	return nil
 }
 
-// parseQuorum parses "quorum 3": any three stores are a quorum.
-func parseQuorum(s *Scenario, w []string) error {
-	k := 0
-	if s.Config.Stores == 0 {
-		return fmt.Errorf("\"stores N\" must come before \"quorum\"")
-	}
-	if err := parseInt(w, &k, 1, s.Config.Stores); err != nil {
-		return err
-	}
-	s.Config.Rule = core.Tabulate(s.Config.Stores, func(set core.Mask) bool { return set.Len() >= k })
-	return nil
-}
-
 func parseClients(s *Scenario, w []string) error {
 	for _, name := range w {
 		if strings.ToUpper(name[:1]) != name[:1] || name[0] < 'A' {
@@ -315,14 +288,6 @@ func parseClients(s *Scenario, w []string) error {
 	}
 	s.Clients = append(s.Clients, w...)
 	return nil
-}
-
-func parseRenew(s *Scenario, w []string) error {
-	if word, err := oneArg(w); err == nil && word == "never" {
-		s.Config.RenewEvery = -1
-		return nil
-	}
-	return parseDuration(w, &s.Config.RenewEvery)
 }
 
 func parseOrder(s *Scenario, w []string) error {

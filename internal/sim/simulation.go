@@ -50,14 +50,7 @@ type Simulation struct {
 	order       bool // check the order of tokens
 }
 
-// Run runs a simulation to its end. It panics if [Config.Check] returns an error.
-func Run(cfg Config, choices Choices) *Report {
-	sim := NewWorld(cfg, choices)
-	sim.run()
-	return sim.report
-}
-
-// NewWorld returns a simulation that has not started.
+// NewWorld returns a simulation that has not started. It panics if [Config.Check] returns an error.
 func NewWorld(cfg Config, choices Choices) *Simulation {
 	if err := cfg.Check(); err != nil {
 		panic(err)
@@ -113,8 +106,8 @@ func contactOrder(key, stores int) []int {
 	return order
 }
 
-// run runs the simulation to its end.
-func (sim *Simulation) run() {
+// Run runs the simulation to its end.
+func (sim *Simulation) Run() *Report {
 	for i, f := range sim.plan.Faults {
 		sim.push(event{at: f.At, kind: faultBegins, index: int32(i)})
 		if f.Kind == RollBack {
@@ -150,6 +143,8 @@ func (sim *Simulation) run() {
 		}
 	}
 	sim.finish()
+	sim.report.Hash = sim.hash
+	return sim.report
 }
 
 // sweepInterval is how often a store deletes idle keys.
@@ -252,12 +247,6 @@ func (sim *Simulation) affected(f *Fault, do func(client int)) {
 	for _, i := range f.Clients {
 		do(i)
 	}
-}
-
-// Run runs the simulation to its end.
-func (sim *Simulation) Run() *Report {
-	sim.run()
-	return sim.report
 }
 
 // Watch calls f for every event as it happens, even if tracing is disabled.

@@ -21,7 +21,7 @@ import (
 // The run of every seed can be described and drawn.
 func TestRandomRunsRenderDeterministically(t *testing.T) {
 	for seed := range soak.Pick[uint64](5, 20) {
-		r := sim.Run(sim.Random(sim.Config{Trace: true, Duration: 10 * time.Second}, sim.Seeded(seed)), sim.Seeded(seed))
+		r := sim.NewWorld(sim.Random(sim.Config{Trace: true, Duration: 10 * time.Second}, sim.Seeded(seed)), sim.Seeded(seed)).Run()
 		var text, page, again bytes.Buffer
 		if err := Text(&text, r.Trace, r.Violations); err != nil {
 			t.Fatal(err)

@@ -60,7 +60,7 @@ func plainRun(j *job, seed uint64) *sim.Report {
 		}
 		next()
 	}
-	return sim.Run(cfg, c)
+	return sim.NewWorld(cfg, c).Run()
 }
 
 // The estimate from weighted short runs agrees with a direct simulation of a day in which faults
