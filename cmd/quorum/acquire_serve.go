@@ -27,28 +27,18 @@ func (n *renewer) serve(ctx context.Context, requests *requestListener, signals 
 		case sig := <-signals:
 			n.end(stoppedError(n.key, "the process that renews it has died (%v)", sig))
 		case request := <-requests.incoming:
-			patience := n.acknowledge(request)
+			request.send(handleReply{ResultWithin: 2*n.ttl + replyLimit(n.handle, n.session.callLimit)}) // a release has two steps
 			if !request.Release {
-				n.tasks.Go(func() { request.reply(n.check(ctx, patience)) }) // ends with ctx at the latest
+				n.tasks.Go(func() { request.reply(n.check(ctx)) }) // ends with ctx at the latest
 				continue
 			}
 			n.end(stoppedError(n.key, "it is being released"))
-			err := n.release(context.WithoutCancel(ctx), patience)
+			err := n.release(context.WithoutCancel(ctx))
 			requests.close() // a repeated release must not wait for this process
 			request.reply(err)
 			return
 		}
 	}
-}
-
-// acknowledge returns for how long a request may wait for unavailable stores, and tells its client when
-// to expect the result.
-func (n *renewer) acknowledge(request handleRequest) (patience time.Duration) {
-	if !request.Waits {
-		return 0
-	}
-	request.send(handleReply{ResultWithin: 2*n.ttl + replyLimit(n.handle, n.session.callLimit)}) // a release has two steps
-	return n.ttl
 }
 
 // stoppedError explains why the renewals of a lock have stopped before it was lost.
@@ -89,8 +79,8 @@ func (n *renewer) abandon(reason error, requests *requestListener) {
 }
 
 // check returns nil if the lock is held and still being renewed.
-func (n *renewer) check(ctx context.Context, patience time.Duration) error {
-	err := n.verify(ctx, patience)
+func (n *renewer) check(ctx context.Context) error {
+	err := n.verify(ctx)
 	n.checkScript()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -98,9 +88,10 @@ func (n *renewer) check(ctx context.Context, patience time.Duration) error {
 	return err
 }
 
-// verify asks the stores whether every lease is still held. It prefers a loss to other errors.
-func (n *renewer) verify(ctx context.Context, patience time.Duration) error {
-	return retryDuringOutage(ctx, time.Now().Add(patience), func() (result error) {
+// verify asks the stores whether every lease is still held, and waits up to a TTL for an outage to end.
+// It prefers a loss to other errors.
+func (n *renewer) verify(ctx context.Context) error {
+	return retryDuringOutage(ctx, time.Now().Add(n.ttl), func() (result error) {
 		for _, lease := range n.leases {
 			err := lease.Extend(ctx, n.currentTTL())
 			if errors.Is(err, quorum.ErrLost) {
@@ -124,20 +115,19 @@ func (n *renewer) currentTTL() time.Duration {
 	return ttl
 }
 
-// verifyWait bounds the check before a release for a client that does not wait, so that the reply
-// arrives in time. Otherwise the client would use the stores, and could take this release for an earlier one.
+// verifyWait is the time that the check before a release gets even if the TTL is shorter.
 const verifyWait = 2 * time.Second
 
 // release releases every lease. It verifies them first, because a release alone does not detect every loss.
-func (n *renewer) release(ctx context.Context, patience time.Duration) error {
+func (n *renewer) release(ctx context.Context) error {
 	wasValid := n.remaining() > 0
-	verifying, cancel := context.WithTimeout(ctx, max(patience, scaled(verifyWait, n.session.callLimit)))
+	verifying, cancel := context.WithTimeout(ctx, max(n.ttl, scaled(verifyWait, n.session.callLimit)))
 	defer cancel()
 	var result error
-	if err := n.verify(verifying, patience); exit.Code(err) == exit.Lost {
+	if err := n.verify(verifying); exit.Code(err) == exit.Lost {
 		result = err
 	}
-	deadline := time.Now().Add(min(patience, n.remaining()))
+	deadline := time.Now().Add(min(n.ttl, n.remaining()))
 	for _, lease := range n.leases {
 		result = worseError(result, releaseLease(ctx, n.session, lease, deadline))
 	}
