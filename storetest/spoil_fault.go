@@ -1,11 +1,13 @@
 package storetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // ErrSpoiled is the default error of an injected fault.
@@ -65,7 +67,7 @@ func LateReply(d time.Duration) Fault {
 // quorum.Undelivered(err) for a request that was certainly not sent.
 func Fail(err error) Fault {
 	return Fault{func(*Spoiled, quorum.Request, sender, sender) sender {
-		return func(context.Context) error { return orSpoiled(err) }
+		return func(context.Context) error { return cmp.Or(err, ErrSpoiled) }
 	}}
 }
 
@@ -74,7 +76,7 @@ func DropReply(err error) Fault {
 	return Fault{func(_ *Spoiled, _ quorum.Request, send, _ sender) sender {
 		return func(ctx context.Context) error {
 			_ = send(ctx)
-			return orSpoiled(err)
+			return cmp.Or(err, ErrSpoiled)
 		}
 	}}
 }
@@ -163,28 +165,12 @@ func Panic(v any) Fault {
 	}}
 }
 
-func orSpoiled(err error) error {
-	if err == nil {
-		return ErrSpoiled
-	}
-	return err
-}
-
 // sleep waits for d, or returns the context's error if that is done first.
 func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		// With the race detector, a select on a timer that is already due can crash Go 1.26 in a
-		// synctest bubble.
-		return ctx.Err()
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
+	if d > 0 && delay.Sleep(ctx, d) {
 		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return ctx.Err()
 }
 
 // later sends a request after d, on a goroutine that Close cancels. The request's timeout still

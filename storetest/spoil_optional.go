@@ -45,14 +45,22 @@ type link struct {
 
 func (l link) Unwrap() quorum.Store { return l.next }
 
+// throughOptional is like through for a method of the optional interface I. The wrapped store may lack
+// that interface after [Spoiled.Replace].
+func throughOptional[I, T any](ctx context.Context, s *Spoiled, v Verb, r quorum.Request, pass func(context.Context, I) (T, error)) (T, error) {
+	return through(ctx, s, v, r, func(ctx context.Context) (none T, _ error) {
+		under, ok := quorum.As[I](s.wrapped())
+		if !ok {
+			return none, quorum.Undelivered(quorum.ErrUnsupported)
+		}
+		return pass(ctx, under)
+	})
+}
+
 type inspector struct{ link }
 
 func (i *inspector) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
-	return through(ctx, i.Spoiled, VerbInspect, r, func(ctx context.Context) (quorum.State, error) {
-		under, ok := quorum.As[quorum.Inspector](i.wrapped())
-		if !ok {
-			return quorum.State{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, i.Spoiled, VerbInspect, r, func(ctx context.Context, under quorum.Inspector) (quorum.State, error) {
 		return under.Inspect(ctx, r)
 	})
 }
@@ -60,11 +68,7 @@ func (i *inspector) Inspect(ctx context.Context, r quorum.Request) (quorum.State
 type lister struct{ link }
 
 func (l *lister) List(ctx context.Context, r quorum.Request, from string) (quorum.Page, error) {
-	return through(ctx, l.Spoiled, VerbList, r, func(ctx context.Context) (quorum.Page, error) {
-		under, ok := quorum.As[quorum.Lister](l.wrapped())
-		if !ok {
-			return quorum.Page{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, l.Spoiled, VerbList, r, func(ctx context.Context, under quorum.Lister) (quorum.Page, error) {
 		return under.List(ctx, r, from)
 	})
 }
@@ -72,11 +76,7 @@ func (l *lister) List(ctx context.Context, r quorum.Request, from string) (quoru
 type counterScanner struct{ link }
 
 func (c *counterScanner) HighestCounter(ctx context.Context, r quorum.Request) (int64, error) {
-	return through(ctx, c.Spoiled, VerbList, r, func(ctx context.Context) (int64, error) {
-		under, ok := quorum.As[quorum.CounterScanner](c.wrapped())
-		if !ok {
-			return 0, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, c.Spoiled, VerbList, r, func(ctx context.Context, under quorum.CounterScanner) (int64, error) {
 		return under.HighestCounter(ctx, r)
 	})
 }
@@ -84,21 +84,13 @@ func (c *counterScanner) HighestCounter(ctx context.Context, r quorum.Request) (
 type highWater struct{ link }
 
 func (h *highWater) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
-	return through(ctx, h.Spoiled, VerbReadStep, r, func(ctx context.Context) (quorum.Step, error) {
-		under, ok := quorum.As[quorum.HighWater](h.wrapped())
-		if !ok {
-			return quorum.Step{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, h.Spoiled, VerbReadStep, r, func(ctx context.Context, under quorum.HighWater) (quorum.Step, error) {
 		return under.ReadStep(ctx, r)
 	})
 }
 
 func (h *highWater) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
-	_, err := through(ctx, h.Spoiled, VerbRaise, r, func(ctx context.Context) (struct{}, error) {
-		under, ok := quorum.As[quorum.HighWater](h.wrapped())
-		if !ok {
-			return struct{}{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	_, err := throughOptional(ctx, h.Spoiled, VerbRaise, r, func(ctx context.Context, under quorum.HighWater) (struct{}, error) {
 		return struct{}{}, under.Raise(ctx, r, o)
 	})
 	return err
@@ -107,21 +99,13 @@ func (h *highWater) Raise(ctx context.Context, r quorum.Request, o quorum.Raise)
 type membership struct{ link }
 
 func (m *membership) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerprint, error) {
-	return through(ctx, m.Spoiled, VerbServes, r, func(ctx context.Context) ([]quorum.Fingerprint, error) {
-		under, ok := quorum.As[quorum.Membership](m.wrapped())
-		if !ok {
-			return nil, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, m.Spoiled, VerbServes, r, func(ctx context.Context, under quorum.Membership) ([]quorum.Fingerprint, error) {
 		return under.Serves(ctx, r)
 	})
 }
 
 func (m *membership) Serve(ctx context.Context, r quorum.Request, from, to []quorum.Fingerprint) error {
-	_, err := through(ctx, m.Spoiled, VerbServe, r, func(ctx context.Context) (struct{}, error) {
-		under, ok := quorum.As[quorum.Membership](m.wrapped())
-		if !ok {
-			return struct{}{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	_, err := throughOptional(ctx, m.Spoiled, VerbServe, r, func(ctx context.Context, under quorum.Membership) (struct{}, error) {
 		return struct{}{}, under.Serve(ctx, r, from, to)
 	})
 	return err
@@ -147,11 +131,7 @@ func (w *watcher) Watch(ctx context.Context, r quorum.Request, tell func(quorum.
 			tell(wake)
 		}
 	}
-	_, err := through(ctx, w.Spoiled, VerbWatch, r, func(context.Context) (struct{}, error) {
-		under, ok := quorum.As[quorum.Watcher](w.wrapped())
-		if !ok {
-			return struct{}{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	_, err := throughOptional(ctx, w.Spoiled, VerbWatch, r, func(_ context.Context, under quorum.Watcher) (struct{}, error) {
 		return struct{}{}, under.Watch(ctx, r, forward)
 	})
 	return err
@@ -164,11 +144,7 @@ func (v *valueStore) SwapValue(ctx context.Context, r quorum.Request, old, put s
 		now      string
 		complete bool
 	}
-	a, err := through(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context) (response, error) {
-		under, ok := quorum.As[quorum.ValueStore](v.wrapped())
-		if !ok {
-			return response{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	a, err := throughOptional(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context, under quorum.ValueStore) (response, error) {
 		now, complete, err := under.SwapValue(ctx, r, old, put)
 		return response{now, complete}, err
 	})
@@ -176,21 +152,13 @@ func (v *valueStore) SwapValue(ctx context.Context, r quorum.Request, old, put s
 }
 
 func (v *valueStore) ListValues(ctx context.Context, r quorum.Request, from string) (quorum.Page, error) {
-	return through(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context) (quorum.Page, error) {
-		under, ok := quorum.As[quorum.ValueStore](v.wrapped())
-		if !ok {
-			return quorum.Page{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	return throughOptional(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context, under quorum.ValueStore) (quorum.Page, error) {
 		return under.ListValues(ctx, r, from)
 	})
 }
 
 func (v *valueStore) CompleteValues(ctx context.Context, r quorum.Request, base int64) error {
-	_, err := through(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context) (struct{}, error) {
-		under, ok := quorum.As[quorum.ValueStore](v.wrapped())
-		if !ok {
-			return struct{}{}, quorum.Undelivered(quorum.ErrUnsupported)
-		}
+	_, err := throughOptional(ctx, v.Spoiled, VerbValue, r, func(ctx context.Context, under quorum.ValueStore) (struct{}, error) {
 		return struct{}{}, under.CompleteValues(ctx, r, base)
 	})
 	return err
