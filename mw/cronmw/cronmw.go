@@ -14,6 +14,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 
@@ -63,7 +64,7 @@ func (j *Jobs) Add(key, spec string, fn func(context.Context) error) (cron.Entry
 		id = j.cron.Schedule(shared, job)
 	}
 	job.id = id
-	job.join()
+	schedules.Join(job.join)
 	return id, nil
 }
 

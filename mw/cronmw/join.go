@@ -8,66 +8,27 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 
-const (
-	// startupLimit is how long Add waits for the stores. Healthy ones respond before the process
-	// reports that it is ready, and unresponsive ones do not keep it from starting.
-	startupLimit = 50 * time.Millisecond
-	// takeoverLimit is how long the lock of an unfinished tick can be free, because of clock skew or
-	// because the standbys pause after an outage.
-	takeoverLimit = 15 * time.Second
-	// joinLimit ends the search if the stores stay unavailable or the scheduler does not start.
-	joinLimit = 5 * time.Minute
-	// The pause between two reads grows within these bounds.
-	minPause, maxPause = 100 * time.Millisecond, 2 * time.Second
-)
-
 // join makes this machine a standby if another one is running the current tick.
-func (j *job) join() {
-	done := make(chan struct{})
-	go func() { // ends after one read
-		defer close(done)
-		s := &search{job: j, began: time.Now(), settled: time.Now()}
-		s.poll()
-	}()
-	select {
-	case <-done:
-	case <-time.After(startupLimit):
-	}
-}
-
-// search looks for a running tick until takeoverLimit after the scheduler has started and the stores
-// are available. It runs on a timer, so that no goroutine waits between two reads.
-type search struct {
-	*job
-	began   time.Time
-	settled time.Time // when the stores were last unavailable, or the scheduler had not started
-}
-
-func (s *search) pollAgain() {
-	if elapsed := time.Since(s.began); elapsed < joinLimit && time.Since(s.settled) < takeoverLimit {
-		time.AfterFunc(min(max(elapsed, minPause), maxPause), s.poll) // ends after one read
-	}
-}
-
-func (s *search) poll() {
-	entry := s.cron.Entry(s.id)
+func (j *job) join() schedules.Search {
+	entry := j.cron.Entry(j.id)
 	if !entry.Valid() || !entry.Prev.IsZero() {
-		return // the job was removed, or has its own run for the current tick
+		return schedules.Finished // the job was removed, or has its own run for the current tick
 	}
-	running, err := mw.RunningTick(s.ctx, s.locks, s.key)
+	running, err := mw.RunningTick(j.ctx, j.locks, j.key)
 	switch {
 	case !running.IsZero():
-		s.scheduleStandby(running)
-		return
-	case err != nil && (!errors.Is(err, quorum.ErrNoQuorum) || s.ctx.Err() != nil):
-		return // the next tick reports a lasting error
+		j.scheduleStandby(running)
+		return schedules.Finished
+	case err != nil && (!errors.Is(err, quorum.ErrNoQuorum) || j.ctx.Err() != nil):
+		return schedules.Finished // the next tick reports a lasting error
 	case err != nil || entry.Next.IsZero():
-		s.settled = time.Now()
+		return schedules.Unsettled
 	}
-	s.pollAgain()
+	return schedules.NotFound
 }
 
 // scheduleStandby lets the scheduler start the wait for a tick, so that it begins only after Start,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/internal/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 
@@ -65,7 +66,7 @@ func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedu
 	j.ticks.scheduler, j.ticks.job = scheduler, added
 	close(j.added)
 	if err == nil {
-		j.join()
+		schedules.Join((&search{job: j}).poll)
 	}
 	return added, err
 }
