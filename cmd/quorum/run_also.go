@@ -53,8 +53,7 @@ func (r *runFlags) needsFreshLeases(held lock, margin time.Duration) bool {
 // [quorum.ErrLost], because no work has been interrupted.
 func incompleteGroupError(loss error) error {
 	reason := quorum.ErrNoQuorum
-	lost := (*quorum.LostError)(nil)
-	if errors.As(loss, &lost) && (lost.Reason == quorum.LostForced || lost.Reason == quorum.LostTakenOver) {
+	if isLoss(loss, quorum.LostForced, quorum.LostTakenOver) {
 		reason = quorum.ErrHeld
 	}
 	return fmt.Errorf("%w: a key was lost before all keys were acquired: %v", reason, loss)

@@ -300,16 +300,3 @@ func (r *runFlags) mode() string {
 	}
 	return modeExclusive
 }
-
-// keysOf returns the keys that are held.
-func keysOf(held lock) (keys []string) {
-	s, ok := held.(interface{ Leases() []*quorum.Lease })
-	_, isSlot := held.(*quorum.Slot)
-	if !ok || isSlot {
-		return []string{held.Key()}
-	}
-	for _, lease := range s.Leases() {
-		keys = append(keys, lease.Key())
-	}
-	return keys
-}

@@ -126,16 +126,13 @@ func (o *onceLock) Release(ctx context.Context) error {
 	return errors.Join(o.err, err)
 }
 
-// maxLabel is the limit of quorum.Label in bytes.
-const maxLabel = 200
-
 // tickMark is the part of a holder's label that tells other machines which tick it runs.
 func tickMark(tick string) string { return " [tick " + view.Printable(tick) + "]" }
 
 // labelWithTick returns the options that append the tick to label. It shortens a long label, because
 // quorum.LabelTick would omit the tick, which handledElsewhere needs.
 func labelWithTick(label, tick string) []quorum.Option {
-	room := max(maxLabel-len(tickMark(tick)), 0)
+	room := max(labelLimit-len(tickMark(tick)), 0)
 	label = strings.ToValidUTF8(label[:min(len(label), room)], "")
 	return []quorum.Option{quorum.Label(label), quorum.LabelTick(view.Printable(tick))}
 }
