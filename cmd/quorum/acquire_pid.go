@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const processCheckInterval = 200 * time.Millisecond
@@ -37,7 +38,7 @@ func (n *renewer) checkScript() {
 
 // watchScript calls checkScript until ctx is canceled.
 func (n *renewer) watchScript(ctx context.Context) {
-	for n.script != nil && pause(ctx, processCheckInterval) {
+	for n.script != nil && delay.Sleep(ctx, processCheckInterval) {
 		n.checkScript()
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const changeHelp = `Change the stores, --max-ttl or the strategy while locks are held.
@@ -234,13 +235,13 @@ const progressInterval = 5 * time.Second
 
 // reportProgress reports what a step is waiting for, until ctx is canceled.
 func (c *setChange) reportProgress(ctx context.Context) {
-	if !pause(ctx, scaled(waitNoticeDelay, c.callLimit)) {
+	if !delay.Sleep(ctx, scaled(waitNoticeDelay, c.callLimit)) {
 		return
 	}
 	if report, err := c.stage(ctx); err == nil && ctx.Err() == nil && unresponsiveStores(report) != "" {
 		message(c.stderr, "waiting for unresponsive stores: %s", unresponsiveStores(report))
 	}
-	for pause(ctx, max(progressInterval, c.longerMaxTTL()/20)) {
+	for delay.Sleep(ctx, max(progressInterval, c.longerMaxTTL()/20)) {
 		if end := c.oldLeasesEnd.Load(); end != nil && time.Until(*end) >= time.Second {
 			message(c.stderr, "%v left", time.Until(*end).Round(time.Second))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // applyUntilSignal runs the whole change, and explains how to resume it if a signal interrupts it.
@@ -101,7 +102,7 @@ func (c *setChange) awaitHolders(ctx context.Context, report *quorum.ChangeRepor
 		case history.settled():
 			return nil, nil
 		}
-		if !pause(ctx, scaled(listingInterval, c.callLimit)) {
+		if !delay.Sleep(ctx, scaled(listingInterval, c.callLimit)) {
 			break
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // A vote does not record which set of stores its holder uses. A client that follows a change
@@ -221,7 +222,7 @@ func (c *setChange) affectedHolders(ctx context.Context, report *quorum.ChangeRe
 		if i > 0 && len(history.latest(""))+len(history.moving()) == 0 {
 			break
 		}
-		if i > 0 && !pause(ctx, listingInterval) {
+		if i > 0 && !delay.Sleep(ctx, listingInterval) {
 			return nil, errors.New("--wait elapsed")
 		}
 		limited, cancel := context.WithTimeout(ctx, scaled(countTimeout, c.callLimit))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/multilock"
 )
 
@@ -34,7 +35,7 @@ func (r *runFlags) acquireGroup(ctx context.Context, s *session, watcher *fileWa
 			return held, err
 		}
 		wasLast := round.waitLimited && round.wait == 0
-		if wasLast || !pause(ctx, restartPause) {
+		if wasLast || !delay.Sleep(ctx, restartPause) {
 			return nil, incompleteGroupError(err)
 		}
 		if !s.reporter.silent {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 func (s *session) reportLastingDegradation(running context.Context, stores []quorum.StoreStatus) {
 	end, wait := time.Now().Add(restartAllowance), restartPollInterval
 	for degradedText(stores) != "" && !slices.ContainsFunc(stores, needsRepair) && time.Now().Before(end) {
-		if !pause(running, wait) {
+		if !delay.Sleep(running, wait) {
 			return
 		}
 		stores, wait = s.storeStatuses(running), min(2*wait, maxRestartPollInterval)

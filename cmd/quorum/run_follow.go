@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/machinestores/livesets"
 	"github.com/quorumlock/quorum/internal/opener/calllimit"
 )
@@ -90,12 +91,12 @@ func (w *fileWatcher) run(ctx context.Context) {
 	isHandled := func(sets configuredSets) bool {
 		return sets.equal(applied) || (sets.equal(rejected) && time.Now().Before(retryAt))
 	}
-	for pause(ctx, fileCheckInterval) {
+	for delay.Sleep(ctx, fileCheckInterval) {
 		first, err := w.flags.stores.readSets()
 		if err == nil && isHandled(first) {
 			continue
 		}
-		if !pause(ctx, fileSettleTime) {
+		if !delay.Sleep(ctx, fileSettleTime) {
 			continue
 		}
 		switch found, again := w.flags.stores.readSets(); {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/multilock"
 )
 
@@ -51,7 +52,7 @@ func (r *runFlags) acquireTickAndKeys(ctx context.Context, locker *quorum.Locker
 			_ = group.Release(ctx)
 		}
 		expired := r.waitLimited && !time.Now().Before(deadline)
-		if expired || !r.waitsOut(err) || !pause(ctx, rand.N(restartPause)) { // a random pause separates two jobs that swap in step
+		if expired || !r.waitsOut(err) || !delay.Sleep(ctx, rand.N(restartPause)) { // a random pause separates two jobs that swap in step
 			return nil, err
 		}
 		if r.waitLimited {
