@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// This file defines the messages between a client and one store. For example, a client sends Acquire with a key, an owner
+// and a TTL. The store responds with Granted and a token, which is its vote, or with Contended and the time that the
+// other holder has left. The client renews the vote with Extend, and ends it with Release. Package model specifies the
+// effect of each request.
+
 // ID is the random part of an owner: 128 bits, drawn for each call of Acquire and the same at
 // every store.
 type ID [16]byte
@@ -29,7 +34,6 @@ type Owner struct {
 // Mode specifies whether a lock is exclusive or shared.
 type Mode uint8
 
-// The modes.
 const (
 	Exclusive Mode = iota // held by one writer
 	Shared                // held together with other readers
@@ -53,7 +57,6 @@ const (
 // Kind is the variant of an Acquire. Nested sets and wrappers forward it unchanged.
 type Kind uint8
 
-// The kinds of Acquire.
 const (
 	New     Kind = iota // an ordinary acquisition
 	Repair              // add a lease that is held elsewhere to this store, without a new token
@@ -88,7 +91,6 @@ func (o Outcome) mustWait() bool { return o == Contended || o == Ready }
 // Previous describes how the last lease on a key ended.
 type Previous uint8
 
-// The ways in which a lease ends.
 const (
 	PreviousUnknown Previous = iota
 	PreviousReleased
@@ -98,7 +100,6 @@ const (
 // Order specifies how many stores are queried concurrently.
 type Order uint8
 
-// The orders.
 const (
 	InOrder       Order = iota // sequentially
 	FirstThenRest              // sequentially until a store grants its vote, then concurrently unless a store reported a holder
@@ -162,9 +163,8 @@ type ServeRequest struct {
 type SetsResponse struct {
 	Responded bool
 	Sets      Fingerprints
-	// Retired reports that the store has a retirement record for the set that [SetChangeConfig.RetiredSet]
-	// names. A change writes that record when it has opened the new set. For a set that may be left
-	// over from the previous change, the record of another old store also counts.
+	// Retired is the answer to the store's [RetirementQuery]. A change writes retirement records when it has opened
+	// the new set. For the joint set of the previous change, the record of another old store also counts.
 	Retired bool
 }
 

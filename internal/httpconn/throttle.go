@@ -5,7 +5,13 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
+
+// A client that retries a throttled request immediately adds to the server's overload. For example, after status 429
+// with "Retry-After: 5", new acquisitions should wait five seconds. A holder whose lock expires in three cannot wait
+// that long, so each call states the longest pause that it accepts.
 
 const (
 	// A throttled request without Retry-After is repeated with exponential backoff.
@@ -42,7 +48,7 @@ func (t *Throttle) Do(ctx context.Context, send func() error) error {
 		retryAfter = min(retryAfter, MaxPause)
 		t.pause(retryAfter, err)
 		backoff := firstBackoff << retry
-		if retry == maxRetries || !sleep(ctx, retryAfter+backoff/2+rand.N(backoff)) {
+		if retry == maxRetries || !sleepInTime(ctx, retryAfter+backoff/2+rand.N(backoff)) {
 			return err
 		}
 	}
@@ -66,7 +72,7 @@ func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
 	if cause == nil {
 		return nil
 	}
-	if left := time.Until(end); left > 0 && !sleep(ctx, left) {
+	if left := time.Until(end); left > 0 && !sleepInTime(ctx, left) {
 		return cause
 	}
 	return nil
@@ -76,15 +82,10 @@ func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
 // that waited for every Retry-After would have too few attempts to keep its lock.
 func HolderPause(ttl time.Duration) time.Duration { return ttl / 30 }
 
-// sleep waits for d and returns true, unless ctx is done first or its deadline is too close.
-func sleep(ctx context.Context, d time.Duration) bool {
+// sleepInTime waits for d and returns true, unless ctx is done first or its deadline is too close.
+func sleepInTime(ctx context.Context, d time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 		return false
 	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return delay.Sleep(ctx, d)
 }

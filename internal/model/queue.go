@@ -1,11 +1,17 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/quorumlock/quorum/internal/core"
 )
+
+// This file specifies a key's queue, which serves waiters in order. Without it, a client that retries quickly could
+// starve the others. For example, B and C wait while A holds the key. A's release gives B a turn, which reserves the key
+// for B, and notifies it. If B does not request its vote within its Claim, a later request removes its entry and gives C
+// the turn. Consecutive readers at the front get their turns together.
 
 // Entry is a waiter in a key's queue. During its turn, only this waiter can be granted a vote, but
 // a turn is not itself a vote. Because a queue can only cause rejections, a bug in it cannot
@@ -19,14 +25,8 @@ type Entry struct {
 	Turn   Time          // end of the current turn; 0 if there is none
 }
 
-func (e *Entry) compare(ticket int64, id core.ID) int {
-	switch {
-	case e.Ticket < ticket:
-		return -1
-	case e.Ticket > ticket:
-		return 1
-	}
-	return slices.Compare(e.Owner.ID[:], id[:])
+func byTicket(a, b Entry) int {
+	return cmp.Or(cmp.Compare(a.Ticket, b.Ticket), a.Owner.ID.Compare(b.Owner.ID))
 }
 
 // queueIndex returns the index of id in the queue, or -1.
@@ -48,7 +48,7 @@ func (k *KeyState) enqueue(e Entry) {
 		}
 		k.Queue = slices.Delete(k.Queue, i, i+1)
 	}
-	i, _ := slices.BinarySearchFunc(k.Queue, e, func(a, b Entry) int { return a.compare(b.Ticket, b.Owner.ID) })
+	i, _ := slices.BinarySearchFunc(k.Queue, e, byTicket)
 	k.Queue = slices.Insert(k.Queue, i, e)
 }
 

@@ -7,15 +7,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum/internal/httpconn"
 )
 
-// Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200
-// from one address. Each kind of request has its own limit, so that no kind starves another.
+// Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200 from one address. A
+// client that watched 200 keys would have none left to renew its locks. Each kind of request therefore has its own
+// limit, so that no kind starves another.
 const (
 	maxTxnRequests     = 16
 	maxSessionRequests = 32
@@ -125,16 +125,6 @@ func checkListing(meta *api.QueryMeta, err error) error {
 		return api.StatusError{Code: http.StatusForbidden, Body: "Permission denied: the server omitted keys from a listing"}
 	}
 	return err
-}
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // query returns the options for one request. Reads are consistent, because a deposed leader

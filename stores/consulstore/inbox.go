@@ -13,6 +13,9 @@ import (
 	"github.com/quorumlock/quorum/internal/waitlist"
 )
 
+// A lock's queue is one key, so concurrent changes conflict. If 20 waiters join while the holder releases, one
+// transaction succeeds and the others start over, which delays the next holder.
+//
 // A waiter that joins a long queue writes its entry to a slot of the lock's inbox instead of
 // rewriting the queue, so that it does not conflict with the holder or with other waiters.
 // Every read treats the inbox as part of the queue, and every write of the queue empties the
@@ -101,7 +104,7 @@ func (c *call) planInbox(p *plan, dir string, after waitlist.List) api.TxnOps {
 	e := p.before.inInbox(own)
 	if e == nil {
 		first := rand.N(inboxSlots)
-		if c.cached { // avoid the slots of the preceding holders, which the snapshot may lack
+		if !c.state.wasRead() { // avoid the slots of the preceding holders, which the snapshot may lack
 			first = int(p.before.count.Number % inboxSlots)
 		}
 		e = p.before.freeSlot(first)

@@ -12,8 +12,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/modelstore"
 )
+
+// A lock's token counter outlives its votes, so a program that locks a million order numbers would leave a million
+// keys. Clients delete idle counters in the background. Tokens still increase, because a lock without a counter
+// continues from the record's step, a high-water mark that advances every five minutes, and a counter is deleted only
+// after the step has passed it.
 
 const (
 	sweepTimeout = time.Minute            // for one client's share of a pass
@@ -67,10 +73,7 @@ func (w *sweeper) start() {
 			size, ok = w.sweepPage(ctx, max(size, minSweepPage))
 			w.endGrace()
 			if !ok {
-				select {
-				case <-ctx.Done():
-				case <-time.After(sweepBackoff):
-				}
+				delay.Sleep(ctx, sweepBackoff)
 			}
 		}
 	})
