@@ -278,7 +278,7 @@ func TestExplainComparesWithRedlock(t *testing.T) {
 	if code != 0 || !both || strings.Contains(quorum, "two holders of") || !strings.Contains(redlock, "two holders of") {
 		t.Errorf("exit code %d, %s\n%s", code, errs, out)
 	}
-	if _, out, _ := call(t, "sim", "explain", "sentinel-failover", "--against", "redlock", "-o", "-"); !strings.Contains(out, "a single Redis lock (not Redlock): two holders") {
+	if _, out, _ := call(t, "sim", "explain", "sentinel-failover", "--against", "redlock", "-o", "-"); !strings.Contains(out, "a single Redis lock (not Redlock): <strong>A guarantee was broken: exclusion") {
 		t.Error("the page attributes the failure of a single store to Redlock")
 	}
 	for _, c := range []struct{ args, want string }{
