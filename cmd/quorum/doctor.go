@@ -18,6 +18,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 func newDoctor() *cobra.Command {
@@ -129,7 +130,7 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 		if i > 2 && time.Since(start) > samplingLimit {
 			break
 		}
-		if i > 0 && !pause(ctx, sampleInterval) {
+		if i > 0 && !delay.Sleep(ctx, sampleInterval) {
 			return nil, nil, ctx.Err()
 		}
 		began := time.Now()

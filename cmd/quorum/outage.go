@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // The pause between two attempts during an outage doubles within these limits.
@@ -18,9 +19,9 @@ const (
 // retryDuringOutage calls try, and repeats it until the deadline while too few stores are available.
 // It returns the last result.
 func retryDuringOutage(ctx context.Context, deadline time.Time, try func() error) error {
-	for delay := firstOutagePause; ; delay = min(2*delay, longestOutagePause) {
+	for pause := firstOutagePause; ; pause = min(2*pause, longestOutagePause) {
 		err := try()
-		if exit.Code(err) != exit.Outage || !time.Now().Before(deadline) || !pause(ctx, delay) {
+		if exit.Code(err) != exit.Outage || !time.Now().Before(deadline) || !delay.Sleep(ctx, pause) {
 			return err
 		}
 	}

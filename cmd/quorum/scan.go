@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // A listing reads every key of a Redis database, so it can take minutes although all stores are
@@ -43,7 +44,7 @@ func listWithProgress(ctx context.Context, locker *quorum.Locker, maxKeys int, s
 	defer progress.Wait()
 	defer stop()
 	progress.Go(func() { // ends with the listing
-		for wait := scanNoticeDelay; pause(reporting, wait); wait = progressInterval {
+		for wait := scanNoticeDelay; delay.Sleep(reporting, wait); wait = progressInterval {
 			message(stderr, "still listing the locks (%s elapsed)", view.Age(time.Since(began)))
 		}
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/request/writeprobe"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
@@ -59,7 +60,7 @@ func newSharedStore(name string) *sharedStore {
 }
 
 func (s *sharedStore) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerprint, error) {
-	if f, _ := s.state(0); f.stageDelay > 0 && !pause(ctx, f.stageDelay) {
+	if f, _ := s.state(0); f.stageDelay > 0 && !delay.Sleep(ctx, f.stageDelay) {
 		return nil, ctx.Err()
 	}
 	return s.Membership.Serves(ctx, r)
@@ -102,7 +103,7 @@ func (s *sharedStore) List(ctx context.Context, r quorum.Request, from string) (
 		all, err := s.Store.(quorum.Lister).List(ctx, r, "")
 		slices.Sort(all.Names)
 		return all, err
-	case !pause(ctx, 100*time.Millisecond):
+	case !delay.Sleep(ctx, 100*time.Millisecond):
 		return quorum.Page{}, ctx.Err()
 	}
 	return quorum.Page{Next: strconv.Itoa(page + 1)}, nil

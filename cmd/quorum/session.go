@@ -328,13 +328,3 @@ func degradedText(stores []quorum.StoreStatus) string {
 	}
 	return fmt.Sprintf("degraded: %d of %d stores available; %s", available, len(stores), strings.Join(parts, "; "))
 }
-
-// pause sleeps for d. It returns false if ctx is canceled first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

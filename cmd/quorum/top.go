@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 func newTop() *cobra.Command {
@@ -46,7 +47,7 @@ top locks only a reserved key, to test writes. It sends each store at most about
 				return top.Show(ctx, w.Watcher, os.Stdin, out)
 			}
 			for {
-				if err := top.Plain(cmd.OutOrStdout(), w.Poll(ctx)); err != nil || !cmd.Flags().Changed("interval") || !pause(ctx, flags.interval) {
+				if err := top.Plain(cmd.OutOrStdout(), w.Poll(ctx)); err != nil || !cmd.Flags().Changed("interval") || !delay.Sleep(ctx, flags.interval) {
 					return err
 				}
 			}

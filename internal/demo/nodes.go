@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -138,7 +139,7 @@ func (all *nodes) open(context.Context) (quorum.Store, error) {
 // quarantined at any time, so the others always retain the highest token.
 func (all *nodes) injectFaults(ctx context.Context, random *rand.Rand, screen *screen) {
 	for {
-		pause(ctx, 200*time.Millisecond+time.Duration(random.Int64N(int64(400*time.Millisecond))))
+		delay.Sleep(ctx, 200*time.Millisecond+time.Duration(random.Int64N(int64(400*time.Millisecond))))
 		if ctx.Err() != nil {
 			return
 		}

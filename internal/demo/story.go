@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Story is the demo that shows each guarantee once, in a fixed order.
@@ -55,7 +56,7 @@ func (c Story) runOn(ctx context.Context, s *stage) error {
 
 func (s *stage) playScenes(ctx context.Context) error {
 	for i, scene := range scenes {
-		pause(ctx, readingTime)
+		delay.Sleep(ctx, readingTime)
 		s.screen.line("\n%s", wrap(fmt.Sprintf("%d. ", i+1), scene.name+": "+scene.lesson))
 		limited, cancel := context.WithTimeout(ctx, sceneLimit)
 		err := scene.play(s, limited)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 const (
@@ -49,7 +50,7 @@ func (w *worker) run(ctx context.Context) {
 		default:
 			w.guard.outage()
 			w.screen.event("worker %d could not reach a quorum: %s", w.number, strings.TrimPrefix(err.Error(), "quorum: "))
-			pause(ctx, 100*time.Millisecond)
+			delay.Sleep(ctx, 100*time.Millisecond)
 		}
 	}
 }
@@ -73,7 +74,7 @@ func (w *worker) hold(ctx context.Context, lease *quorum.Lease) {
 		}
 	}
 	_ = lease.Release(ctx) // an unresponsive store frees the lock after the TTL
-	pause(ctx, time.Duration(w.random.Int64N(int64(200*time.Millisecond))))
+	delay.Sleep(ctx, time.Duration(w.random.Int64N(int64(200*time.Millisecond))))
 }
 
 // workOn returns true when the work is done, and false when the lock was lost or
@@ -94,12 +95,5 @@ func workOn(ctx context.Context, lease *quorum.Lease, work time.Duration) bool {
 			return false
 		case <-time.After(left):
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
