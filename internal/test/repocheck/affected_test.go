@@ -12,13 +12,13 @@ func TestAffectedSelectsWhatAChangeCanBreak(t *testing.T) {
 	t.Parallel()
 	testserver.Integration(t) // it lists the packages of all modules
 	for _, c := range []struct{ file, selected, omitted string }{
-		{"internal/core/doc.go", ". ./internal/core ./internal/engine/driver ./internal/test/api ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
-		{"internal/core/register/register.go", ". ./internal/core/register ./internal/engine/replica ./internal/test/api ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
-		{"stores/mysqlstore/doc.go", "./stores/mysqlstore ./cmd/quorum mysql", ". ./internal/test/api redis"},
+		{"internal/core/doc.go", ". ./internal/core ./internal/engine/driver ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
+		{"internal/core/register/register.go", ". ./internal/core/register ./internal/engine/replica ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
+		{"stores/mysqlstore/doc.go", "./stores/mysqlstore ./cmd/quorum mysql", ". ./internal/test/api/locks redis"},
 		{"stores/redisstore/lua/queue.lua", "./stores/redisstore ./stores/redisstore/minitest redis", "mysql"},
 		{"stores/pgstore/go.mod", "./stores/pgstore ./cmd/quorum postgres", "./stores/redisstore"},
 		{"config/settings_test.go", "./config", "./cmd/quorum"},
-		{"docs/getting-started.md", "docs/getting-started.md", ". ./internal/test/api"},
+		{"docs/getting-started.md", "docs/getting-started.md", ". ./internal/test/api/locks"},
 	} {
 		t.Run(c.file, func(t *testing.T) {
 			out, err := lowPriority(t, "scripts/affected", "--select", c.file).CombinedOutput()

@@ -1,0 +1,4 @@
+package locks_test
+
+//suite:unit first
+//suite:race first

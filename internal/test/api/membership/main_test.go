@@ -1,0 +1,4 @@
+package membership_test
+
+//suite:unit first
+//suite:race first

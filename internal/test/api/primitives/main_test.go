@@ -1,0 +1,4 @@
+package primitives_test
+
+//suite:unit first
+//suite:race first

@@ -1,0 +1,4 @@
+package recovery_test
+
+//suite:unit first
+//suite:race first

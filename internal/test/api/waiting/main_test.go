@@ -1,0 +1,4 @@
+package waiting_test
+
+//suite:unit first
+//suite:race first
