@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/leftovers"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // A store keeps the vote of a released lock or an abandoned attempt until the release arrives, and rejects

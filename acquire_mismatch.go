@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // If every store is either in quarantine or serves another set, the client may list new stores that no

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file repeats a single attempt that was rejected although the lock might be free. A repetition

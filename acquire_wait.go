@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/waiters"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file handles a lease that waits for its lock: its place among the Locker's other waiters

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file defines OpError: its message, what it matches, and how an operation adds to it.

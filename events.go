@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/recovery"
 	"github.com/quorumlock/quorum/internal/engine/telemetry"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // EventKind identifies the type of an [Event]. docs/operations/monitoring.md explains how to respond to

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/recovery"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Init prepares a set of stores and returns nil once locks can be acquired. Call it once, when you

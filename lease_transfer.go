@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
-	"github.com/quorumlock/quorum/internal/engine/handover"
+	"github.com/quorumlock/quorum/internal/engine/leasedata"
 )
 
 // This file lets a marshaled lease be resumed only once. The stores cannot tell two processes with the same
@@ -41,8 +41,8 @@ func (c *call) transferStep() *leaseSettings {
 }
 
 // prepareTransfer makes the lease ready to be detached, and returns its transfer lock, if it needs one.
-func (l *Lease) prepareTransfer() (*handover.Lease, error) {
-	if handover.IsReusable(l.values) || l.Err() != nil { // detach reports the error
+func (l *Lease) prepareTransfer() (*leasedata.Lease, error) {
+	if leasedata.IsReusable(l.values) || l.Err() != nil { // detach reports the error
 		l.completeVotes()
 		return nil, nil
 	}
@@ -71,7 +71,7 @@ func (l *Lease) prepareTransfer() (*handover.Lease, error) {
 
 // receive resumes h as a provisional lease, and releases its transfer lock. After a failure it releases
 // nothing else, because this or another process may try again.
-func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
+func (c *call) receive(ctx context.Context, h leasedata.Lease) (*Lease, error) {
 	if h.Transfer == nil {
 		return c.resume(ctx, h, c.step())
 	}
@@ -113,7 +113,7 @@ func (c *call) receive(ctx context.Context, h handover.Lease) (*Lease, error) {
 
 // releaseRemainder releases the votes of a spent transfer lock, which the attempt to confirm it has extended.
 // They could otherwise last until a membership change makes them a quorum.
-func (b *backend) releaseRemainder(ctx context.Context, transfer handover.Lease) {
+func (b *backend) releaseRemainder(ctx context.Context, transfer leasedata.Lease) {
 	r := b.request(transfer.Key)
 	r.Owner, r.TTL = Owner{ID: OwnerID(transfer.ID()), Attempt: math.MaxUint32}, transfer.TTL
 	fanOut(context.WithoutCancel(ctx), r.Limit, b.set.leaves, func(ctx context.Context, s Store) (struct{}, error) { return struct{}{}, s.Release(ctx, r) })

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/waiters"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // wakeSequence is a Watcher that reports its elements and returns.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // MaxMembers is the maximum number of direct members of a [CombinedStore], 16. It bounds the size

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum/internal/engine/fanout"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
 
 // This file keeps values off stores that a crash would revert. Two rules do that:
@@ -44,7 +44,7 @@ func (b *backend) everyQuorumIsDurable() bool {
 }
 
 // volatileError returns [ErrUnsupported] if the stores that are known to be volatile form a quorum.
-func (b *backend) volatileError(isQuorum replica.Quorum) error {
+func (b *backend) volatileError(isQuorum lockvalue.Quorum) error {
 	reasons := make([]string, len(b.set.leaves))
 	for i := range reasons {
 		reasons[i], _ = b.volatility(i)
@@ -66,7 +66,7 @@ func (b *backend) volatileError(isQuorum replica.Quorum) error {
 		causes = append(causes, fmt.Sprintf("on %s, %s", strings.Join(names, ", "), reason))
 	}
 	return fmt.Errorf("%w: %w: %s; or accept that risk with allow_volatile=true (DSN) or the store's AllowVolatile option (Go)",
-		ErrUnsupported, replica.ErrVolatile, strings.Join(causes, "; "))
+		ErrUnsupported, lockvalue.ErrVolatile, strings.Join(causes, "; "))
 }
 
 // checkDurable returns [ErrUnsupported] if the volatile stores form a quorum. Unless that is already ruled out,
@@ -76,8 +76,8 @@ func (b *backend) checkDurable(ctx context.Context) error {
 		return nil
 	}
 	request := b.recovery.Request
-	probe := func(ctx context.Context, s replica.Server) (bool, error) {
-		_, err := replica.Probe(ctx, replica.NewStore(s, request, 0))
+	probe := func(ctx context.Context, s lockvalue.Server) (bool, error) {
+		_, err := lockvalue.Probe(ctx, lockvalue.NewStore(s, request, 0))
 		return err == nil, err
 	}
 	repeated := b.durabilityProbed.Swap(true)

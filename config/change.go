@@ -9,8 +9,8 @@ import (
 	"maps"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/machinestores"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // During a membership change a resource has two sets: the configured one, and a new one described

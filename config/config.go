@@ -25,8 +25,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/machinestores"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // Default is the resource configured by top-level settings and by unqualified variables such as

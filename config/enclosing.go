@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // `quorum run` passes its stores to its command in QUORUM_STORES. The other storeSetFields are in an entry

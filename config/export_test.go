@@ -2,8 +2,8 @@ package config
 
 import (
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/machinestores"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // SetSystemFile replaces /etc/quorum/stores with path, and /etc/quorum/quorum.yaml with path+".yaml".

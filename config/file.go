@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // file is the content of a configuration file.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/config"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // The system-wide file may be readable only by root and services. Other users can still configure

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/machinestores/isolated"
+	"github.com/quorumlock/quorum/internal/settings/isolated"
 )
 
 func TestMain(m *testing.M) { os.Exit(isolated.Run(m)) }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/config"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 

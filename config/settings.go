@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // Settings holds the effective settings of one resource.

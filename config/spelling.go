@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // Warnings describes the top-level keys of the configuration file that were read as the names of

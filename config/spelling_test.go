@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/config"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 func TestEverySettingCanBeSuggested(t *testing.T) {

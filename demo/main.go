@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/quorumlock/quorum/internal/demo"
+	"github.com/quorumlock/quorum/internal/sim/demo"
 )
 
 func main() {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 	"github.com/quorumlock/quorum/stores/pgstore"
 	"github.com/quorumlock/quorum/stores/redisstore"

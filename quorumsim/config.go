@@ -7,7 +7,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 // Report is the result of a run. Its statistics cover only Duration, whereas the [History]

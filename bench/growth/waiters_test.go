@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/recipes/partition"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // forEachExample runs a test for the script of the guide and that of quorum acquire --help, in two

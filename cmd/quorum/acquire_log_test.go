@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // loggedHold is a lock on "key" from quorum acquire --log. Its TTL is so long that the renewer notices

@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/engine/replica"
-	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 )
 
 // advisedError is an error with a suggested next step.
@@ -37,7 +37,7 @@ func advice(err error) string {
 		return quarantineAdvice(op.Votes)
 	case code == exit.Outage:
 		return "run quorum status to see the cause and remedy for each store"
-	case errors.Is(err, replica.ErrVolatile): // it names the remedies
+	case errors.Is(err, lockvalue.ErrVolatile): // it names the remedies
 	case op != nil && op.Op == "once" && errors.Is(err, quorum.ErrUnsupported):
 		return "use stores that support lock values, or replace --once with --try -E 0 --min-hold 30s, choosing a duration longer than the clock skew"
 	case errors.Is(err, quorum.ErrHeld):

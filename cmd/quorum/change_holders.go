@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // A vote does not record which set of stores its holder uses. A client that follows a change

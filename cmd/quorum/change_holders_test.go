@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // listedKey returns the status of a key in stores a to c. votes has one character per store: x for

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/locklog"
+	"github.com/quorumlock/quorum/internal/sim/locklog"
 )
 
 func newCheck() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // runDemo runs demos of increasing duration until one prints a match for every pattern. Its leases

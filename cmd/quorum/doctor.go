@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 func newDoctor() *cobra.Command {

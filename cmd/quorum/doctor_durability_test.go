@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestVolatileServerIsHealthyButRunsNoJob(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/stores/pgstore"
 	"github.com/quorumlock/quorum/stores/redisstore"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
 )
 
 // waitNoticeDelay is how long init waits for stores before it reports the delay.

@@ -3,7 +3,7 @@
 //
 // A subcommand starts in the file with its name, and a large one continues in files with that prefix.
 // These include the hidden subcommands that it starts, as in run_hold.go and acquire_renew.go. The
-// exceptions are demo and sim, which are the packages internal/demo and internal/simulate.
+// exceptions are demo and sim, which are the packages internal/sim/demo and internal/simulate.
 //
 // Start with these files for the code that subcommands share:
 //

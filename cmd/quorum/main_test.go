@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 //suite:unit skip (the tests run the CLI in real time, and the integration suite would repeat them)
@@ -62,7 +62,7 @@ func testMain(m *testing.M) int {
 		return 1
 	}
 	binary, systemFile = filepath.Join(dir, "quorum"), filepath.Join(dir, "stores")
-	files := "-X=github.com/quorumlock/quorum/internal/machinestores."
+	files := "-X=github.com/quorumlock/quorum/internal/settings/machinestores."
 	ldflags := "-ldflags=-w " + files + "File=" + systemFile + " " + files + "Settings=" + systemFile + ".yaml " +
 		files + "Directory=" + filepath.Join(dir, "local")
 	if out, err := exec.Command("go", "build", "-o", binary, ldflags, ".").CombinedOutput(); err != nil {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/engine/replica"
-	"github.com/quorumlock/quorum/internal/request"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // reporter turns library events into user-facing messages.
@@ -78,7 +78,7 @@ func (r *reporter) observe(e quorum.Event) {
 		if errors.Is(e.Err, request.ErrNotNotified) && (r.silent || !r.interactive) {
 			return // cron would send mail for every job; doctor shows the same advice
 		}
-		if r.showsLoss.Load() && replica.IsLoss(e.Err) {
+		if r.showsLoss.Load() && lockvalue.IsLoss(e.Err) {
 			return
 		}
 		if e.Store == "" {

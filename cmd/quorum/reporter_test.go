@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
 )
 
 // newHold returns the hidden subcommand that holds the lock while quorum run runs the child

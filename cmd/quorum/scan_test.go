@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 	"github.com/quorumlock/quorum/internal/engine/delay"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 

@@ -19,9 +19,9 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
-	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
+	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 )
 
 const (

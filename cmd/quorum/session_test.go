@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // Processes on one machine can share a SQLite file. A file that may have replaced another must be

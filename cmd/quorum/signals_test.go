@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 func TestSignalsAreForwardedToChild(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 	"github.com/quorumlock/quorum/recipes/partition"
 )
 

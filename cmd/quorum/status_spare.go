@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
 )
 
 // overview is the result of quorum status without a key.

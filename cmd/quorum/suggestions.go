@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // flagEquivalents maps flags of flock, consul lock and similar tools to their equivalents.

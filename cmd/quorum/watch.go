@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/machinestores/livesets"
-	"github.com/quorumlock/quorum/internal/opener/calllimit"
+	"github.com/quorumlock/quorum/internal/settings/livesets"
+	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 )
 
 // watchFlags are the flags of top and ui.

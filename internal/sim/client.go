@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Client is a process with a Locker. Its program runs as callbacks, one at a time. A

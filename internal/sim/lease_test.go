@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 // readWriteConfig is a simulation with five readers and three writers of one key, whose

@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // lingeringRequest is a request that waits in a store for its owner's turn.

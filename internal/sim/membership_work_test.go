@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // workingChange is a change that performs its own [core.ChangeWork]. The simulation has no values, and

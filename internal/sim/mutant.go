@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // Mutant is a set of bugs to inject into the stores, the driver or the environment, as core.Bugs

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // message is a request in transit, and later its response.

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // node is a store: a model.Store with a clock, and the faults that affect it.

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // recovery ends the quarantine of a store, as a Locker does.

@@ -1,6 +1,6 @@
 package sim
 
-import "github.com/quorumlock/quorum/internal/core"
+import "github.com/quorumlock/quorum/internal/protocol/core"
 
 // The bugs that together turn the protocol into Redlock, as the Redis documentation describes it.
 // The state machines still compute tokens, but no decision depends on them.

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Report is the result of one run or of several.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 // firstSeed is the first seed of this run: the value of QUORUM_SEED, or 1.

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // The other strategies of package quorum, written as rules, keep all guarantees under all

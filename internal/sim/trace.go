@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // EventKind is the kind of an [Event].

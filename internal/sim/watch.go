@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // watcher receives a client's notifications about one key. One watch per store serves all of the

@@ -8,7 +8,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 	"github.com/robfig/cron/v3"
 
-	"github.com/quorumlock/quorum/internal/schedules"
+	"github.com/quorumlock/quorum/internal/engine/schedules"
 )
 
 var crontabParser = cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)

@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/request"
-	"github.com/quorumlock/quorum/internal/testserver"
-	"github.com/quorumlock/quorum/internal/waitlist"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/request"
+	"github.com/quorumlock/quorum/internal/storekit/waitlist"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // A lease that other stores granted still has a queue entry in this one, and its release waits

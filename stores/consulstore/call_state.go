@@ -3,8 +3,8 @@ package consulstore
 import (
 	"context"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Reading a lock before each write costs a round trip, so a call starts from a snapshot that the client already has, if

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // A lock's token counter outlives its votes, so a program that locks a million order numbers would leave a million

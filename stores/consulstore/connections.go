@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
 )
 
 // Over HTTP/1 every request in flight needs a connection, and by default an agent accepts 200 from one address. A

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/opener/credentials"
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // credentialFields are the parts of a DSN that can be rotated, in addition to the token.

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // unknownToken appears in the error of a server that does not recognize the ACL token.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Two members of a quorum must not be the same cluster, or one failure would remove two votes. Addresses do not

@@ -7,10 +7,10 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/waitlist"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/waitlist"
 )
 
 // A lock's queue is one key, so concurrent changes conflict. If 20 waiters join while the holder releases, one

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 var _ quorum.Lister = (*Store)(nil)

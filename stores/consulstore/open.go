@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // Opener returns the [quorum.Opener] for DSNs such as

@@ -11,10 +11,10 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // The model, which holds the locking rules, changes a lock's state in memory, whereas Consul needs operations on

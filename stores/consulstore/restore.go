@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // A cluster that is restored from a snapshot has lost the votes granted since, although their holders are still

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestRateLimitsAreRetriedOnTheSameConnection(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // Every Consul transaction is an HTTP request and, if it writes, a Raft entry, so a busy client combines the

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
-	"github.com/quorumlock/quorum/internal/httpconn"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Consul reports changes through queries that block until a key changes, and each occupies a connection. A client

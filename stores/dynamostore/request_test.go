@@ -22,8 +22,8 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/dynamostore"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )

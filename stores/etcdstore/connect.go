@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
 )
 
 // The etcd client waits for a connection until a request's deadline, and then reports only a timeout. A caller whose

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 

@@ -5,7 +5,7 @@ package etcdstore_test
 import (
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 

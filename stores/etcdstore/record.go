@@ -9,10 +9,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // The record is the one key that all locks share. It holds the accepted quorum configurations, the state of the

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
 

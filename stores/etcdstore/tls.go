@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // fileCredentials secures each connection with the current contents of a DSN's PEM files.

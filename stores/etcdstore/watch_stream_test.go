@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // unanswered is a stream whose requests never reach the server.

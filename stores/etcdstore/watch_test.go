@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // watching establishes a watch and returns its notifications.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 type decide = func(rec *model.Record, state *model.KeyState, now model.Time)

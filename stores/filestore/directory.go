@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // The store's directory may be in a place that other users can reach, such as /tmp. One of them could, for example,

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 var _ quorum.Lister = (*Store)(nil)

@@ -2,7 +2,7 @@
 
 package filestore
 
-import "github.com/quorumlock/quorum/internal/platform"
+import "github.com/quorumlock/quorum/internal/storekit/platform"
 
 // thisMachine returns [quorum.ErrUnsupported]. On these systems, the standard library has no
 // system-wide monotonic clock that includes suspend time.

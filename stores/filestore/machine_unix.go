@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
 )
 
 func thisMachine() (*machine, error) {

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // A key's file is named after the key's SHA-256 hash, which is a valid file name even on a

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 // roleEnv makes the test binary run as a helper process. Its value is a role and a directory.

@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
 )
 
 // Syncing every write would make each call wait for the disk, but unsynced files can lose data in a power failure.

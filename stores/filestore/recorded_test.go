@@ -18,8 +18,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/test/recorded"
 )
 
@@ -140,9 +140,9 @@ func TestRecordedChangeFinishesFromEveryStage(t *testing.T) {
 	})
 }
 
-// valueReader reads a store's values for package replica, as a client of one set.
+// valueReader reads a store's values for package lockvalue, as a client of one set.
 type valueReader struct {
-	replica.Server
+	lockvalue.Server
 	store *Store
 	set   quorum.Fingerprint
 }
@@ -162,11 +162,11 @@ func TestRecordedRetirementIsFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		values := replica.NewStore(valueReader{store: s, set: sets[0]}, core.Request{Limit: time.Minute}, 0)
+		values := lockvalue.NewStore(valueReader{store: s, set: sets[0]}, core.Request{Limit: time.Minute}, 0)
 		for _, match := range retirement.FindAllStringSubmatch(fmt.Sprint(r.Items), -1) {
 			found++
 			set, _ := strconv.ParseUint(match[1], 16, 64)
-			if retired, err := replica.IsRetired(t.Context(), values, core.Fingerprint(set)); !retired || err != nil {
+			if retired, err := lockvalue.IsRetired(t.Context(), values, core.Fingerprint(set)); !retired || err != nil {
 				t.Errorf("set %s: retired = %v, %v", match[1], retired, err)
 			}
 		}

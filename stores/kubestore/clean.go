@@ -7,8 +7,8 @@ import (
 
 	coordination "k8s.io/api/coordination/v1"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // A lock's Lease outlives its votes, because it holds the token counter. A program that locks a million order numbers

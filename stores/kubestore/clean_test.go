@@ -13,7 +13,7 @@ import (
 	coordination "k8s.io/api/coordination/v1"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/stores/kubestore"
 )
 

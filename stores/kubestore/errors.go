@@ -11,8 +11,8 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // rejections lists the errors with which an API server rejects a request before applying it, and

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 var _ quorum.Lister = (*Store)(nil)

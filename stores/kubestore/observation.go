@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // observations records the Leases that this client has read, and when it first saw each vote.

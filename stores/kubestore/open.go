@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
 )
 
 // Opener returns the [quorum.Opener] for DSNs such as

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestVoteIsOverdueOneTTLAfterItsLastRenewal(t *testing.T) {

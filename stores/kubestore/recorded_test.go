@@ -7,8 +7,8 @@ import (
 
 	coordination "k8s.io/api/coordination/v1"
 
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 	"github.com/quorumlock/quorum/internal/test/recorded"
 )
 

@@ -10,8 +10,8 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/quorumlock/quorum/internal/httpconn"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 const resource = "leases"

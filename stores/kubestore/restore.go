@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // A cluster whose etcd is restored has lost the votes granted since the backup, although their holders are still

@@ -8,7 +8,7 @@ import (
 	coordination "k8s.io/api/coordination/v1"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/kubestore"
 )
 

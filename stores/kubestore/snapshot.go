@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // snapshot holds the record and one lock as they were read or written, without the entries that

@@ -13,9 +13,9 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/httpconn"
-	"github.com/quorumlock/quorum/internal/modelstore"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Store is a quorum member backed by one Kubernetes namespace. It is safe for concurrent use.

@@ -6,8 +6,8 @@ import (
 
 	kerrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/quorumlock/quorum/internal/httpconn"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // throttled implements [httpconn.Throttle.Rejected].

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/httpconn"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/httpconn"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // A waiter that only polls learns of a release late, so it watches the lock's Lease. A watch on a dead connection

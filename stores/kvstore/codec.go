@@ -3,7 +3,7 @@ package kvstore
 import (
 	"encoding/binary"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // codec encodes or decodes fields, so that one description of a format serves both directions.

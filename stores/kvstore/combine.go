@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/batch"
+	batching "github.com/quorumlock/quorum/internal/engine/batch"
 )
 
 // This file lets a poll also read the locks whose polls are almost due, so that a client that waits for many keys does

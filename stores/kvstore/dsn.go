@@ -5,9 +5,9 @@ import (
 	"crypto/tls"
 	"net/url"
 
-	"github.com/quorumlock/quorum/internal/opener"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // CheckParameters is for a driver's quorum.Opener. It returns an error that matches

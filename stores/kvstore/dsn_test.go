@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 

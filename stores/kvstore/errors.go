@@ -5,8 +5,8 @@ import (
 	"io/fs"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // ErrThrottled means that the server rejected a request because its clients exceed a rate limit. If a

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // This file defines the stored format, which is permanent. An item consists of the format version,

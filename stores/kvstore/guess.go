@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // This file saves the read before a write. A holder that renews has written the lock's latest version itself, so it can

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // readPage lists and decodes one page of the items whose keys start with prefix.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/engine/delay"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // This file makes polls cheaper for a [costlyReader]. On MongoDB, a read on which a decision may depend takes three

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	batching "github.com/quorumlock/quorum/internal/batch"
+	batching "github.com/quorumlock/quorum/internal/engine/batch"
 )
 
 // kind classifies jobs.

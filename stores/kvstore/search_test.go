@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/memkv"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 

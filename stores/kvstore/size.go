@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // This file keeps a lock within [MaxItemSize]. All holders and waiters of a key are in one item, and if readers filled

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/request"
+	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // This file records which owner a key's watchers poll for, which determines how often they poll. Watch is told only the

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/batch"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/request"
+	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // This file notifies waiters although a driver has no notifications. A watch polls its lock, and compares each version

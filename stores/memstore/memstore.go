@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // Store is an in-memory [quorum.Store]. It is safe for concurrent use, starts no goroutines and

@@ -20,7 +20,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/mongostore"
 )

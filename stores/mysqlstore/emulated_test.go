@@ -12,7 +12,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 // rewriting is a connector whose connections change each query, to emulate another server or a proxy.

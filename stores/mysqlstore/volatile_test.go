@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 func TestJobsNeedFlushedCommits(t *testing.T) {

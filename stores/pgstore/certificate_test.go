@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // A configuration without the certificate would fail while the files are invalid during a rotation.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/quorumlock/quorum/internal/opener/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
 )
 
 // credentialFields are the parts of a DSN that can be rotated, in addition to the password.

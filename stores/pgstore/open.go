@@ -19,8 +19,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
 )
 
 // Opener returns the [quorum.Opener] for DSNs such as

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // allocateSQL makes the server allocate disk space. The server collects the result of a function

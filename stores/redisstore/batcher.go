@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/alarm"
+	"github.com/quorumlock/quorum/internal/engine/alarm"
 )
 
 // batcher combines concurrent calls to one server into pipelines. Each worker goroutine takes all

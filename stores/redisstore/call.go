@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // call is one script invocation for a lock. It is on the hot path, so it shares one allocation

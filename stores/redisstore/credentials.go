@@ -12,8 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorum/internal/opener/credentials"
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // credentialFields are the parts of a DSN that can be rotated. An ACL user selects no data.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorumlock/quorum/fence"
 	"github.com/quorumlock/quorum/fence/fencetest"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestFenceInRedis(t *testing.T) {

@@ -5,8 +5,8 @@ package redisstore_test
 import (
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorum/internal/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
 )
 
 // errConnectionLimit is the error of a request that was not sent, because the server rejected the

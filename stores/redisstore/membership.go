@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Serves implements [quorum.Membership]. For a cluster it reads the first

@@ -16,10 +16,10 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener"
-	"github.com/quorumlock/quorum/internal/opener/calllimit"
-	"github.com/quorumlock/quorum/internal/opener/credentials"
-	"github.com/quorumlock/quorum/internal/tlsfiles"
+	"github.com/quorumlock/quorum/internal/storekit/calllimit"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
+	"github.com/quorumlock/quorum/internal/storekit/tlsfiles"
 )
 
 // Opener returns the [quorum.Opener] for a server, a Sentinel deployment, a Cluster or a socket:

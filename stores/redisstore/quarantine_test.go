@@ -12,9 +12,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/soak"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/soak"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 )
 

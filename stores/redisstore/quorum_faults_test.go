@@ -16,9 +16,9 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/soak"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/soak"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/redisstore"
 	"github.com/quorumlock/quorum/storetest"
 )

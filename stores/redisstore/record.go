@@ -13,7 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // This file reads and changes the store's record, which holds its quarantine and an upper bound of its fencing tokens;

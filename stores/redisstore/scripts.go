@@ -17,8 +17,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // This file assembles the Lua scripts and loads them into the server. It also detects restarts, which matter because a

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Watch implements [quorum.Watcher]. All watches of the store share one connection. After a

@@ -12,9 +12,9 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/fence"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/rwtest"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/rwtest"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/platform"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Errors are identified by SQLite's messages, which all drivers preserve although their error

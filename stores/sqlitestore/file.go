@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
 )
 
 // Processes exclude each other only if they use the same file. For example, if someone deletes the database while a

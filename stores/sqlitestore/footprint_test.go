@@ -5,7 +5,7 @@ package sqlitestore
 import (
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 // Free is exact, because docs/reference/performance.md guarantees one round trip each to acquire and release.

@@ -14,8 +14,8 @@ import (
 	_ "modernc.org/sqlite" // the driver "sqlite"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/opener"
-	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/storekit/opener"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
 )
 
 // Open opens a store in the database file at path. A missing file is created with mode 0600 in WAL

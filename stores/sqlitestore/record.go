@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/platform"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/platform"
 )
 
 // Syncing every commit would make each call wait for the disk, but unsynced commits can be lost in a power failure.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 // rebooted returns the machine after a reboot, with a new boot ID, an uptime near 0 and the given

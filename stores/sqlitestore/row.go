@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // row is a key's row in quorum_lock; see schema. version is not valid if there is no row. life is

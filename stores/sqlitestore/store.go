@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // minTTL leaves time for a call that has to wait for the disk.

@@ -5,7 +5,7 @@ package sqlitestore
 import (
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/model"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 )
 
 // Holders renew when notified of a change. If renewals counted as changes, readers would trigger

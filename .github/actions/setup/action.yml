@@ -26,6 +26,6 @@ runs:
           /go/pkg/mod
           ~/.cache/quorum-test/bin
           /var/cache/quorum-test/nobody
-        key: ${{ inputs.cache }}-${{ hashFiles('**/go.sum', 'internal/testserver/released.go', 'internal/testserver/leases/*.go') }}
+        key: ${{ inputs.cache }}-${{ hashFiles('**/go.sum', 'internal/test/testserver/released.go', 'internal/test/testserver/leases/*.go') }}
         # The name of a built server includes its version, so an older cache is safe to start from.
         restore-keys: ${{ inputs.cache }}-

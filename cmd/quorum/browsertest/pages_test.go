@@ -16,8 +16,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/quorumlock/quorum/internal/soak"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/soak"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 //suite:unit skip (its dependencies take minutes to compile)

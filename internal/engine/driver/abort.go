@@ -3,7 +3,7 @@ package driver
 import (
 	"context"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 type abortKey struct{}

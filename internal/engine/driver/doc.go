@@ -1,4 +1,4 @@
-// Package driver runs the state machines of internal/core. It sends their requests, delivers the
+// Package driver runs the state machines of internal/protocol/core. It sends their requests, delivers the
 // responses and manages their timers. It contains no locking logic and does not depend on package
 // quorum; a [Transport] carries the requests.
 //

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // machine calls each store once when woken and records the responses.

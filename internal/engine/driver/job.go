@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/alarm"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/engine/alarm"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file runs a driver's work on a worker goroutine. Handing each call to another goroutine would be slow, so a worker

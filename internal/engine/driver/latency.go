@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Latency is a concurrency-safe [core.Health] that tracks the latency of a set's stores. It

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file lets a set of stores act as one member of an outer set. For example, the outer set has three regions with

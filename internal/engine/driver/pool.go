@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/alarm"
+	"github.com/quorumlock/quorum/internal/engine/alarm"
 )
 
 // idleTimeout is how long a worker waits for another job before it ends.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file decides whether a Locker has been rejected by its own leftover votes: those whose release a store has not

@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/driver"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Config connects a Registry to a set of stores.

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/driver"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file repeats the releases that have failed, because their votes may block a lock until they expire. The backoff

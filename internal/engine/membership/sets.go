@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file relates the three sets of a membership change to each other: the old one, the new one, and the joint set,
@@ -19,7 +19,7 @@ import (
 // WriteQuorum returns the quorums of joint that may have acknowledged a value: those of the old
 // set, and those of the new set if it may have been opened. responses has the sets that each store
 // serves.
-func WriteQuorum(from, to Side, joint *topology.Set, responses []core.SetsResponse) replica.Quorum {
+func WriteQuorum(from, to Side, joint *topology.Set, responses []core.SetsResponse) lockvalue.Quorum {
 	_, old := from.Set.Within(joint)
 	_, new := to.Set.Within(joint)
 	showsOpening := func(r core.SetsResponse) bool { return r.Sets.Has(to.Fingerprint) || r.Sets.Committed() }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 func side(t *testing.T, names string, fingerprint uint64) Side {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file finds out how far a membership change has come. Each store reports the sets that it serves, that is, whose
@@ -25,7 +25,7 @@ import (
 // Server is the part of a store that this package calls directly. Its calls may block, even after
 // their context is done.
 type Server interface {
-	replica.Server
+	lockvalue.Server
 	ReadSets(ctx context.Context, r core.Request) (core.Response, error)
 }
 
@@ -41,15 +41,15 @@ type Stores struct {
 }
 
 // valuesAs returns access to the lock values of a server, which include its retirement records, for a client of set.
-func (s *Stores) valuesAs(server Server, set core.Fingerprint, bulkLimit time.Duration) replica.Store {
+func (s *Stores) valuesAs(server Server, set core.Fingerprint, bulkLimit time.Duration) lockvalue.Store {
 	r := s.Request
 	r.Set = set
-	return replica.NewStore(server, r, bulkLimit)
+	return lockvalue.NewStore(server, r, bulkLimit)
 }
 
 // valuesInNewSet returns the values of a store as a client of the new set sees them, or nil unless the store
 // serves that set.
-func (s *Stores) valuesInNewSet(ctx context.Context, store int) replica.Store {
+func (s *Stores) valuesInNewSet(ctx context.Context, store int) lockvalue.Store {
 	server := s.Servers[store]
 	a, err := fanout.One(ctx, s.Request.Limit, server, func(ctx context.Context) (core.Response, error) { return server.ReadSets(ctx, s.Request) })
 	if err != nil || !a.Sets.Has(s.Change.To) {
@@ -75,7 +75,7 @@ func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets co
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
 	defer cancel()
-	found, _ := replica.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
+	found, _ := lockvalue.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
 	return found
 }
 
@@ -94,7 +94,7 @@ func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fi
 		if a, err := server.ReadSets(ctx, s.Request); err != nil || !a.Sets.Has(query.AsClientOf) {
 			return false, err
 		}
-		return replica.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
+		return lockvalue.IsRetired(ctx, s.valuesAs(server, query.AsClientOf, 0), query.About)
 	}
 	found := func(replies []fanout.Reply[bool]) bool {
 		return slices.ContainsFunc(replies, func(r fanout.Reply[bool]) bool { return r.Err == nil && r.Value })

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/driver"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file adds the requests that a membership change needs but its state machine, [core.SetChange], does not know. For
@@ -20,7 +20,7 @@ import (
 type changeTransport struct {
 	driver.Transport
 	stores   *Stores
-	replicas *replica.Set
+	replicas *lockvalue.Set
 	clock    clock.Clock
 	abandons bool // the run abandons the change
 
@@ -32,7 +32,7 @@ func (t changeTransport) Send(ctx context.Context, store int, r core.Request) (r
 	begin := time.Now()
 	send := func() { reply = t.Transport.Send(ctx, store, r) }
 	if r.Verb == core.Raise {
-		inNewSet := func() replica.Store { return t.stores.valuesInNewSet(ctx, store) }
+		inNewSet := func() lockvalue.Store { return t.stores.valuesInNewSet(ctx, store) }
 		t.replicas.KeepComplete(ctx, store, t.clock, t.quarantine, 2*t.stores.Request.Limit, send, inNewSet)
 		return reply
 	}

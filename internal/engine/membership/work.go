@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/internal/engine/recovery"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file performs the steps of a membership change that its state machine, [core.SetChange], leaves to the caller. For
@@ -70,7 +70,7 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	}
 	voting = succeeded(w.stores, added.Apply(ctx, nil, endQuarantines))
 
-	worker := replica.NewWorker(c.valuesForInit(w))
+	worker := lockvalue.NewWorker(c.valuesForInit(w))
 	defer worker.Close(ctx)
 	_ = worker.Restore(ctx) // locks do not depend on it, and clients resume it
 	return voting
@@ -98,7 +98,7 @@ func (c *change) retire(ctx context.Context, w work) {
 	}
 	write := func(ctx context.Context, s Server) (_ struct{}, err error) {
 		for range recordAttempts {
-			if err = replica.Retire(ctx, c.Stores.valuesAs(s, set, 0), retired); err == nil {
+			if err = lockvalue.Retire(ctx, c.Stores.valuesAs(s, set, 0), retired); err == nil {
 				break
 			}
 		}
@@ -106,7 +106,7 @@ func (c *change) retire(ctx context.Context, w work) {
 	}
 	servers := pick(c.Stores.Servers, w.stores)
 	replies := fanout.All(ctx, c.Recovery.SlowLimit, servers, write)
-	recorded := func(r fanout.Reply[struct{}]) bool { return r.Err == nil || errors.Is(r.Err, replica.ErrUnsupported) }
+	recorded := func(r fanout.Reply[struct{}]) bool { return r.Err == nil || errors.Is(r.Err, lockvalue.ErrUnsupported) }
 	allFailed := len(replies) > 0 && !slices.ContainsFunc(replies, recorded)
 	if allFailed && c.Until != core.ChangeOld && ctx.Err() == nil {
 		c.Report(recovery.Notice{Kind: recovery.Advice, Store: servers[0].Name(), Err: fmt.Errorf(
@@ -118,21 +118,21 @@ func (c *change) retire(ctx context.Context, w work) {
 // valuesForInit returns the lock values for WorkInit. The old stores do not accept the joint set yet, so they are
 // addressed as the old set, and their quarantines are left to its clients. Only an old quorum can have
 // acknowledged a write.
-func (c *change) valuesForInit(w work) *replica.Set {
+func (c *change) valuesForInit(w work) *lockvalue.Set {
 	stores := slices.Clone(c.Replicas.Stores)
 	for i := range stores {
 		if stores[i] != nil && (c.old & w.usable).Has(i) {
 			stores[i] = c.Stores.valuesAs(c.Stores.Servers[i], c.From.Fingerprint, c.Recovery.SlowLimit)
 		}
 	}
-	writeQuorum := func(context.Context) replica.Quorum { return c.oldQuorum }
+	writeQuorum := func(context.Context) lockvalue.Quorum { return c.oldQuorum }
 	return c.newValueSet(stores, w.usable, writeQuorum, func(context.Context) {})
 }
 
 // valuesForCopy returns the lock values for WorkCopy. A concurrent run may open the new set during the copy,
 // so the quorums that may have acknowledged a write are derived from a new reading each time.
-func (c *change) valuesForCopy(w work) *replica.Set {
-	writeQuorum := func(ctx context.Context) replica.Quorum {
+func (c *change) valuesForCopy(w work) *lockvalue.Set {
+	writeQuorum := func(ctx context.Context) lockvalue.Quorum {
 		awaitAll := func([]core.SetsResponse) bool { return false }
 		return WriteQuorum(c.From, c.To, c.Joint.Set, c.Stores.read(ctx, w.usable, awaitAll))
 	}
@@ -141,10 +141,10 @@ func (c *change) valuesForCopy(w work) *replica.Set {
 
 // newValueSet returns the joint set's lock values in the given stores, which are nil if they keep no values.
 func (c *change) newValueSet(
-	stores []replica.Store, usable core.Mask, writeQuorum func(context.Context) replica.Quorum, endQuarantines func(context.Context),
-) *replica.Set {
+	stores []lockvalue.Store, usable core.Mask, writeQuorum func(context.Context) lockvalue.Quorum, endQuarantines func(context.Context),
+) *lockvalue.Set {
 	joint := c.Replicas
-	set := &replica.Set{
+	set := &lockvalue.Set{
 		Quorum: joint.Quorum, MaxTTL: joint.MaxTTL, ReportLoss: joint.ReportLoss, CheckDurable: joint.CheckDurable,
 		WriteQuorum: writeQuorum, EndQuarantines: endQuarantines,
 	}
@@ -161,15 +161,15 @@ func (c *change) newValueSet(
 // by calling Epoch on every store, and skips those that fail, so the first call fails immediately. If the other
 // stores do not suffice, the copy starts over. It must then wait for this store, so later calls reach it.
 type skippedOnce struct {
-	replica.Store
+	lockvalue.Store
 	skipped atomic.Bool
 }
 
-func (s *skippedOnce) Epoch(ctx context.Context) (replica.Epoch, error) {
+func (s *skippedOnce) Epoch(ctx context.Context) (lockvalue.Epoch, error) {
 	if s.skipped.Swap(true) {
 		return s.Store.Epoch(ctx)
 	}
-	return replica.Epoch{}, errors.New("it did not respond when the stage was read")
+	return lockvalue.Epoch{}, errors.New("it did not respond when the stage was read")
 }
 
 // pick returns the elements whose indexes are in stores.

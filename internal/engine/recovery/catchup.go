@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file updates stores that have missed a membership change. For example, a store is down during the change, and

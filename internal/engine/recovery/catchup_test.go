@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 func TestCatchUpMovesALaggingStoreOnlyAfterAChange(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // A store leaves quarantine only after a client has scanned the token counters of the other stores. If a thousand clients

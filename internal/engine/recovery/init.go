@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file lets an operator start a new set of stores without waiting. An empty store looks like one that has lost its

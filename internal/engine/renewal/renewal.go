@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Schedule holds the options that divide a TTL.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
 
 // This file runs a round: one check that no store has been replaced by another server with the same name. It reads each
@@ -197,7 +197,7 @@ func (r *Round) read(i int, repeat bool) (takesPart bool, err error) {
 	defer r.state.Unlock()
 	l := &r.leaves[i]
 	unreadable := repeat && l.page == nil && r.ctx.Err() == nil
-	if errors.Is(err, replica.ErrUnsupported) || unreadable {
+	if errors.Is(err, lockvalue.ErrUnsupported) || unreadable {
 		l.takesPart = false
 	}
 	if !repeat {
@@ -232,7 +232,7 @@ func (r *Round) contradicted(leaf, late int) *exam {
 
 // update reads the page of a leaf, and writes it if edit is not nil and changes it.
 func (r *Round) update(i int, edit func(*page)) (page, error) {
-	p, err := replica.UpdateRoster(r.ctx, r.stores[i], edit)
+	p, err := lockvalue.UpdateRoster(r.ctx, r.stores[i], edit)
 	if err == nil {
 		r.state.Lock()
 		defer r.state.Unlock()

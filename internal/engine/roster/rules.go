@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file applies the rules in the package comment to one store, called a leaf. They keep two servers from voting under

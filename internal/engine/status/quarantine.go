@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/fanout"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // RecordReader is the part of a store that reports its quarantine.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/topology"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 func threeStores(t *testing.T) Evaluator {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // Member is a store or a nested set.

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/waiters"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // waiter records its admission and counts notifications.

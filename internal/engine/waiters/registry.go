@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file decides which of a process's waiters may query the stores, which is called admitting it. For example, a

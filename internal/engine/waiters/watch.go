@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file shares one subscription per key and store, called a watch, among all leases of a process that listen to the

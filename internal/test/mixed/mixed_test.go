@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/rwtest"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/rwtest"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 //suite:unit skip (the etcd and Consul clients are slow to compile)

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/consulstore"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 	"github.com/quorumlock/quorum/stores/pgstore"

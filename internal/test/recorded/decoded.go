@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/model"
-	"github.com/quorumlock/quorum/internal/modelstore"
+	"github.com/quorumlock/quorum/internal/protocol/model"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 
 // Decoded is what a store's decoder reads for one key.

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestAffectedSelectsWhatAChangeCanBreak(t *testing.T) {
 	t.Parallel()
 	testserver.Integration(t) // it lists the packages of all modules
 	for _, c := range []struct{ file, selected, omitted string }{
-		{"internal/core/doc.go", ". ./internal/core ./internal/engine/driver ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
-		{"internal/core/register/register.go", ". ./internal/core/register ./internal/engine/replica ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
+		{"internal/protocol/core/doc.go", ". ./internal/protocol/core ./internal/engine/driver ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
+		{"internal/protocol/register/register.go", ". ./internal/protocol/register ./internal/engine/lockvalue ./internal/test/api/locks ./internal/test/simulation", "./cmd/quorum ./stores/redisstore redis"},
 		{"stores/mysqlstore/doc.go", "./stores/mysqlstore ./cmd/quorum mysql", ". ./internal/test/api/locks redis"},
 		{"stores/redisstore/lua/queue.lua", "./stores/redisstore ./stores/redisstore/minitest redis", "mysql"},
 		{"stores/pgstore/go.mod", "./stores/pgstore ./cmd/quorum postgres", "./stores/redisstore"},

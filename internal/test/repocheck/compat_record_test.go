@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 var record = flag.String("record", "", "record the data that the release with this full commit hash stores")

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // block is a fenced code block.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 //suite:unit skip (make check runs the rules)
@@ -111,7 +111,7 @@ func buildCommand(t *testing.T) string {
 		if err := os.Mkdir(bin, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		testserver.Build(t, "cmd/quorum", bin, ".", "-ldflags=-s -X="+rootModule+"/internal/machinestores.File="+machineFile())
+		testserver.Build(t, "cmd/quorum", bin, ".", "-ldflags=-s -X="+rootModule+"/internal/settings/machinestores.File="+machineFile())
 		commandDir = bin
 	})
 	if commandDir == "" {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/soak"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/soak"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // This test cross-compiles the library. A soak run adds more platforms and the CLI with all stores.

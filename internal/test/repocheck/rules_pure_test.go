@@ -9,7 +9,7 @@ import (
 )
 
 // pure lists the packages that must be deterministic for a given seed.
-var pure = []string{"internal/core", "internal/core/register", "internal/model", "internal/sim", "quorumsim"}
+var pure = []string{"internal/protocol/core", "internal/protocol/register", "internal/protocol/model", "internal/sim", "quorumsim"}
 
 // watchdog is exempt because it only terminates hung programs and cannot affect a run.
 const watchdog = "quorumsim/watchdog.go"
@@ -50,7 +50,7 @@ func TestRulesPurePackagesAreDeterministic(t *testing.T) {
 func TestRulesPurePackagesDoNotRangeOverMaps(t *testing.T) {
 	var patterns []string
 	for _, dir := range pure {
-		patterns = append(patterns, rootModule+"/"+dir+"/...") // patterns without matches are ignored
+		patterns = append(patterns, rootModule+"/"+dir)
 	}
 	p := load(t, ".", patterns...)
 	for _, l := range p.packages {

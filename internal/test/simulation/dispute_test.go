@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -57,7 +57,7 @@ func (s *simulation) serverOf(p *process, id int) server {
 func (s *simulation) checkDispute(l *link, key, put string) {
 	disputed := strings.Contains(put, `"disputed":true`)
 	switch {
-	case key != replica.RosterKey || !disputed && !strings.Contains(put, `"superseded":true`):
+	case key != lockvalue.RosterKey || !disputed && !strings.Contains(put, `"superseded":true`):
 	case s.second == nil || l.id != s.second.id:
 		s.fail("false dispute", "%v writes %s to %s", l.process, put, l.Name())
 	case disputed:

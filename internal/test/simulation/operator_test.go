@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
 
 // operate performs the planned changes one after another. The operator makes mistakes that the
@@ -282,7 +282,7 @@ func (s *simulation) runCommand(ctx context.Context, p *process, c *change, stag
 	s.tracef("%v called Change to %v: %v, %v", p, stage, report, err)
 	if tooLate = stage == quorum.ChangeOld && c.opening && errors.Is(err, quorum.ErrMismatch); tooLate {
 		s.excuse(excuseAbandonTooLate)
-	} else if errors.Is(err, replica.ErrBlocked) && s.needsRetiredStores(c) {
+	} else if errors.Is(err, lockvalue.ErrBlocked) && s.needsRetiredStores(c) {
 		s.strand(excuseStageUnrecoverable)
 	} else {
 		s.judgeChange(bounded, p, c, stage, begin, report, err)

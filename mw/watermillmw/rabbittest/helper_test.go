@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/mw"
 	"github.com/quorumlock/quorum/mw/watermillmw"
 	"github.com/quorumlock/quorum/stores/redisstore"

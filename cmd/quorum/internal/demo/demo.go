@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
-	"github.com/quorumlock/quorum/internal/demo"
+	"github.com/quorumlock/quorum/internal/sim/demo"
 )
 
 // New returns the demo subcommand.

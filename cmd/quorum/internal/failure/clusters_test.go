@@ -13,7 +13,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	kerrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func TestOfClassifiesTheErrorsOfClientLibraries(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/neterror"
-	"github.com/quorumlock/quorum/internal/request"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Kind is the cause of a store's failure. Scripts read these values, so they must not change.

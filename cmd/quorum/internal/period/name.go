@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // The patterns describe what people write for a recurring job. They match lower case.

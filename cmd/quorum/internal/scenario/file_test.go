@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 func TestParseReadsEveryField(t *testing.T) {

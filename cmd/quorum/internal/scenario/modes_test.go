@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden traces")

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 func mustParse(t *testing.T, text string, redlock bool) *File {

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // OrderNames lists the names that [ParseOrder] takes.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // The highest acceptable failure probabilities.

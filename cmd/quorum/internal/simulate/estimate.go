@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 

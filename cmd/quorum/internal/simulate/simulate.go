@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 // command is an invocation of quorum sim.

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
-	"github.com/quorumlock/quorum/internal/core"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 

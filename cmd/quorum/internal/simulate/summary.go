@@ -10,9 +10,9 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/sim"
-	"github.com/quorumlock/quorum/internal/simpage"
+	"github.com/quorumlock/quorum/internal/sim/simpage"
 )
 
 // writeSummary prints the results of all runs together.

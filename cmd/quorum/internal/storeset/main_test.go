@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/machinestores/isolated"
+	"github.com/quorumlock/quorum/internal/settings/isolated"
 )
 
 //suite:unit skip (the SQLite and PostgreSQL drivers are slow to compile)

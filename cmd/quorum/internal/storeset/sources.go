@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // ForCommand returns the DSNs for the environment of another program, unless that would reveal a password

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/internal/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
 // useTempSystemFiles redirects the system-wide files to a temporary directory.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/engine/replica"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
@@ -220,7 +220,7 @@ func TestRollingRestartOfEmptyServersIsNoDispute(t *testing.T) {
 
 func TestRestoreOfAnOutdatedNumberIsNoDispute(t *testing.T) {
 	inUsedSet(t, func(t *testing.T, b *testbed.Bed) {
-		l, r := b.Locker(), b.Request(replica.RosterKey)
+		l, r := b.Locker(), b.Request(lockvalue.RosterKey)
 		r.Keep = time.Hour
 		backup, _, _ := b.Memory[2].SwapValue(t.Context(), r, "", "")
 		b.Memory[2].Restart(false)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 // The workers wait in order, whereas the caller's one short hold keeps it out of the turnstile.

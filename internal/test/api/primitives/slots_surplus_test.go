@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/batch"
+	"github.com/quorumlock/quorum/internal/engine/batch"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/storetest"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/request/writeprobe"
+	"github.com/quorumlock/quorum/internal/engine/writeprobe"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/core"
+	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/stores/memstore"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/handover"
+	"github.com/quorumlock/quorum/internal/engine/leasedata"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -138,7 +138,7 @@ func MustMarshal(t *testing.T, lease *quorum.Lease) []byte {
 // MustReusable acquires "k" as the CLI does for a handle, so the marshaled lease has no transfer lock.
 func MustReusable(t *testing.T, l *quorum.Locker, options ...quorum.Option) *quorum.Lease {
 	t.Helper()
-	lease, err := l.Acquire(handover.Reusable(t.Context()), "k", options...)
+	lease, err := l.Acquire(leasedata.Reusable(t.Context()), "k", options...)
 	if err != nil {
 		t.Fatal(err)
 	}

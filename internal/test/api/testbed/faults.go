@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/handover"
+	"github.com/quorumlock/quorum/internal/engine/leasedata"
 	"github.com/quorumlock/quorum/storetest"
 )
 
@@ -121,7 +121,7 @@ func OnKey(verb storetest.Verb, key string, fault storetest.Fault) storetest.Rul
 
 func TransferKey(t *testing.T, data []byte) string {
 	t.Helper()
-	h, err := handover.Decode(data)
+	h, err := leasedata.Decode(data)
 	if err != nil {
 		t.Fatal(err)
 	}

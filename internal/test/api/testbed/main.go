@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 // Main runs the tests of a package that has property tests, and shortens those for `make test`. The

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/storetest"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/internal/test/memkv"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/stores/kvstore"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"

@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/soak"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
 )

@@ -5,7 +5,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 func main() { fmt.Println(string(testserver.LatestRelease)) }

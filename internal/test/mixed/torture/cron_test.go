@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/soak"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/soak"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // Five machines run cron jobs while an operator follows each procedure of docs/operations/deployment.md

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/acceptance"
-	"github.com/quorumlock/quorum/internal/soak"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/mixed/torture/report"
+	"github.com/quorumlock/quorum/internal/test/soak"
 )
 
 // TestCyclesDoNotLeakResources acquires and releases many locks in one process, a million in a soak

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/test/mixed/torture/report"
-	"github.com/quorumlock/quorum/internal/testserver"
+	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
 // The positions of the stores in the setup "databases". Those before mongoPosition have proxies. A

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/acceptance"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 )
 
 // TestFullDisk checks that a store with a full disk grants nothing, and recovers automatically

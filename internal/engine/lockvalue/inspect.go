@@ -1,0 +1,72 @@
+package lockvalue
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// Report is the state of the values of a set's stores.
+type Report struct {
+	Errs      []error   // by store: why it cannot serve values
+	Restoring []bool    // by store: values are still being copied to it
+	LostAt    time.Time // the latest possible loss; see [Health]
+	HadValues bool      // a loss was detected in a set that is known to have had values
+}
+
+// Inspect probes the given stores. If one is incomplete, it starts the recovery and waits for it
+// for at most wait.
+func (w *Worker) Inspect(ctx context.Context, stores []int, wait time.Duration) Report {
+	n := len(w.set.Stores)
+	r := Report{Errs: make([]error, n), Restoring: make([]bool, n)}
+	incomplete := r.probe(ctx, w.set.Stores, stores)
+	if len(incomplete) == 0 {
+		return r
+	}
+	limited, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	// A single store has nothing to wait for. Its recovery only reports that the values it has may be stale.
+	if n == 1 && w.set.listsNone(limited, w.set.survey(limited), isUserKey) {
+		return r
+	}
+	err := w.Restore(limited)
+	restoring := limited.Err() != nil
+	switch {
+	case restoring && w.set.Blocked(): // the attempt is only waiting for hung stores again
+		err, restoring = ErrBlocked, false
+	case err == nil || restoring:
+		err = ErrIncomplete
+	}
+	for _, i := range r.probe(ctx, w.set.Stores, incomplete) {
+		r.Errs[i], r.Restoring[i] = err, restoring
+	}
+	return r
+}
+
+// probe probes the given stores, records failures and losses, and returns the stores that are
+// incomplete.
+func (r *Report) probe(ctx context.Context, all []Store, stores []int) (incomplete []int) {
+	health, errs := make([]Health, len(all)), make([]error, len(all))
+	var wg sync.WaitGroup
+	for _, i := range stores {
+		wg.Go(func() { health[i], errs[i] = Probe(ctx, all[i]) })
+	}
+	wg.Wait()
+	for _, i := range stores {
+		switch {
+		case errors.Is(errs[i], ErrUnsupported): // the store is set up for plain locks only
+		case errs[i] != nil:
+			r.Errs[i] = errs[i]
+		case !health[i].Complete:
+			incomplete = append(incomplete, i)
+		}
+		for _, at := range []time.Time{health[i].LostAt, health[i].EmptyAt} {
+			if at.After(r.LostAt) {
+				r.LostAt = at
+			}
+		}
+		r.HadValues = r.HadValues || !health[i].LostAt.IsZero()
+	}
+	return incomplete
+}
