@@ -1,4 +1,4 @@
--- The queue of a lock. docs/design/README.md explains its rules, and package internal/model implements
+-- The queue of a lock. docs/design/README.md explains its rules, and package internal/protocol/model implements
 -- them in Go. Its keys exist only while the counter's waiter flag is set:
 --   queue  sorted set of OWNERs by ticket, which orders waiters by (ticket, OWNER)
 --   stay   sorted set of OWNERs by the expiry of their entries
