@@ -21,6 +21,18 @@ import (
 // individual keys. A plan is the difference between the state before and after a decision, with the comparisons that
 // keep it valid. For example, a granted acquisition compares the record, replaces the counter if it is unchanged, and
 // locks a new vote key with a session.
+//
+// A snapshot is the state on which the model decides. It includes the record, a key that all locks share, which holds
+// the store's configuration, token high-water mark and quarantine. Each lock has a counter with its last fencing token,
+// a queue of waiters, and one key for each vote. A key that is locked with a Consul session is deleted when the session
+// expires. To compare a key is to make the transaction fail if the key has changed since the snapshot. The package
+// comment lists all keys.
+//
+// Plans also serve several mechanisms that other files explain. A prediction is a remembered snapshot that saves an
+// acquisition its read (predict.go). The inbox is a set of keys through which waiters join a long queue without
+// rewriting it (inbox.go). A wake key tells one client the places of its waiters (wakekey.go). A handover is a release
+// that also updates the queue and passes the lock's state to the next waiter (handover.go). A move attaches a vote to a
+// new session, and is first announced by rewriting the vote's key (move.go).
 
 // plan is the transaction that applies one decision of the model.
 type plan struct {
@@ -32,7 +44,7 @@ type plan struct {
 	joins        bool     // the transaction only adds or refreshes a waiter
 	readsQueue   bool     // the transaction reads the queue instead of comparing it
 	readsCount   bool     // likewise for the counter
-	inboxWake    string   // the wake key, if the transaction writes the inbox and reads the lock
+	inboxWake    string   // the wake key's new value, if the transaction writes the inbox and reads the lock
 	own          *session // of the owner's resulting vote; nil if there is none or another client created it
 
 	announces *storedVote // the vote whose move must be announced first; the transaction is then not sent
@@ -40,7 +52,12 @@ type plan struct {
 
 func (p *plan) writes() bool { return len(p.ops) > 0 }
 
-// verifies reports whether the transaction checks or reads everything that a prediction assumes.
+// verifies reports whether the transaction checks or reads everything that a prediction assumes. If it does not, the
+// call discards a predicted plan and reads the lock.
+//
+// A write to the inbox qualifies, because it reads the lock and the call then decides again. Any other transaction must
+// grant a vote or write the queue, and must compare the queue instead of reading it. The queue must also have no
+// anchor, which is a waiter behind which others may stay in the inbox, because the prediction may lack those entries.
 func (p *plan) verifies() bool {
 	if p.inboxWake != "" {
 		return true
@@ -49,7 +66,8 @@ func (p *plan) verifies() bool {
 	return changesLock && !p.readsQueue && !p.before.hasAnchor(p.before.queue)
 }
 
-// plan lets the model decide on a snapshot, and converts the changes to a transaction.
+// plan lets the model decide on a snapshot, and converts the changes to a transaction. key is the lock's key, or empty
+// if the request concerns only the record.
 func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide decision) (*plan, error) {
 	rec := snap.modelRecord()
 	now, err := c.now(snap, &rec)
@@ -75,6 +93,7 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	decide(&rec, state, now)
 	p := &plan{before: snap, after: *snap}
 	p.after.votes, p.after.tombstones = nil, nil
+	// A new quarantine begins if the decision has put the store in quarantine, or has changed the quarantine's end.
 	begins := rec.Standing == model.Quarantined && (votingState != model.Quarantined || end != rec.End)
 	if err := c.planRecord(ctx, p, &rec, begins); err != nil {
 		return nil, err
@@ -90,6 +109,8 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 		votesStay := p.own == nil && len(p.after.votes) == len(snap.votes)
 		p.joins = recordStays && votesStay && c.waits()
 	}
+	// Only a transaction that writes the record, or grants or extends a vote, is critical, which means that losing it
+	// in a restore could break a guarantee; see [txnKind].
 	p.kind = criticalTxn
 	p.recordIndex = snap.recordIndex
 	p.recordLife = p.after.record.Life
@@ -102,7 +123,8 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	return p, nil
 }
 
-// planLock adds the operations for the changes to the lock.
+// planLock adds the operations for the changes to the lock. It plans the owner's vote, the removed votes, the marks
+// (see [call.planMarks]) and the queue. The counter is planned last, because its operation depends on the others.
 func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Record, state *model.KeyState, now model.Time) error {
 	dir, owner := lockDir(key), c.Request.Owner.Hex()
 	var ops api.TxnOps
@@ -131,7 +153,7 @@ func (c *call) planLock(ctx context.Context, p *plan, key string, rec *model.Rec
 	queue := c.planQueue(p, dir, rec, state, len(drops) > 0, len(ops)+len(p.ops) == 0)
 	var count api.TxnOps
 	switch {
-	case p.inboxWake != "":
+	case p.inboxWake != "": // a write to the inbox reads the lock instead of comparing the counter
 	case len(ops) == 0 && !p.queueChanged:
 		return nil
 	default:
@@ -328,8 +350,9 @@ func (c *call) planRecord(ctx context.Context, p *plan, rec *model.Record, begin
 	return nil
 }
 
-// planMarks writes a new tombstone, and the list of owners that lost their votes to a takeover.
-// Each is a key that expires with a dedicated session.
+// planMarks writes the marks, which are keys that expire with a dedicated session. One kind is a new tombstone, which
+// rejects an owner's delayed requests after its release. The other lists the owners that lost their votes to a forced
+// takeover. evicted is the number of those votes.
 func (c *call) planMarks(ctx context.Context, p *plan, dir string, state *model.KeyState, evicted int) (ops api.TxnOps, err error) {
 	known := map[string]uint32{} // the latest attempt that a tombstone rejects, by owner
 	for _, t := range p.before.tombstones {

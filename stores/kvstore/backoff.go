@@ -13,14 +13,24 @@ import (
 // This file computes the pauses after a throttled request or a conflicting write. Suppose that 50 waiters poll a
 // DynamoDB table that has too little capacity. If they retried at once, they would use all of it, and the holder could
 // not renew. Waiters therefore pause for up to seconds, and holders only briefly.
+//
+// Throttling starts a backoff, a period in which the scheduler (schedule.go) delays this client's requests for all
+// locks. A turn is the scheduler's permission to use the driver, and is unrelated to a turn in a lock's queue. The
+// backoff consists of pauses that begin when a turn ends. The more of the recent turns were throttled, the longer each
+// pause is. The scheduler shortens the pauses for holders; see [scheduler.enqueue].
+//
+// A conflict is a conditional write that fails because another client wrote the lock first. The pause that follows is
+// independent of the backoff, and is a multiple of the time that the failed write took. A waiter that loses a conflict
+// yields instead, which means that this client's waiters for that lock only read for a while (yield.go).
 
 const (
-	// A backoff outlasts the throttling by briefBackoff plus the throttling's duration, but at most by
-	// longestBackoff.
+	// A backoff ends briefBackoff after the last throttled turn, plus the time for which the throttling had lasted by
+	// then. For example, after 5 s of throttling it continues for 7 s. It continues for at most longestBackoff.
 	briefBackoff   = 2 * time.Second
 	longestBackoff = 15 * time.Second
-	// Its pauses are longest once severeShare of about the last shareTurns turns were throttled. They grow
-	// with a high power of the share, because occasional throttling is rarely this client's fault.
+	// A pause can reach longestPause once severeShare of about the last shareTurns turns were throttled. Below that, it
+	// grows with the share to the power of sharePower, because occasional throttling is rarely this client's fault. For
+	// example, a share of 0.15 is half of severeShare, and gives at most 12 s / 64, or about 190 ms.
 	longestPause = 12 * time.Second
 	severeShare  = 0.3
 	shareTurns   = 32
@@ -31,7 +41,7 @@ const (
 	longestQueuePause = 500 * time.Millisecond
 	// A waiter that loses a conflict yields for at most this long, which may exceed its call's timeout.
 	longestYield = 3 * time.Second
-	// A waiter's pause grows by this factor with each conflict, up to this many writes for each waiter.
+	// The limit on a waiter's pause is multiplied by this factor with each conflict; see queuePause.
 	queuePauseFactor = 8
 )
 
@@ -43,8 +53,9 @@ type backoff struct {
 	cause       error     // the driver's last report
 }
 
-// note records the result of a turn. A pause follows each throttled turn. During the backoff, one also
-// follows each turn of a waiter, which would otherwise use up the capacity in bursts.
+// note records the result of a turn, where k is the kind of the job that obtained it. A pause follows each throttled
+// turn. During the backoff, one also follows each turn of a waiter, which would otherwise use up the capacity in
+// bursts. A pause is shortened at random by up to a quarter, and never outlasts the backoff.
 func (b *backoff) note(now time.Time, k kind, err error) {
 	b.share -= b.share / shareTurns
 	if errors.Is(err, ErrThrottled) {
@@ -74,12 +85,15 @@ func conflictPause(before, after *lock, n int, took time.Duration) time.Duration
 	return min(queuePause(before, n, took), longestQueuePause)
 }
 
+// queuePause returns the limit on the pause after a write to l's queue has lost n conflicts. The unit is took, the
+// duration of that write. For example, with 9 waiters in the queue, the limit is 8, 64 and then always 80 times took.
+// The callers also apply a fixed maximum.
 func queuePause(l *lock, n int, took time.Duration) time.Duration {
 	writes := min(math.Pow(queuePauseFactor, float64(n)), float64(mostPausedWrites(l)))
 	return time.Duration(writes) * took
 }
 
-// mostPausedWrites returns the longest pause of a waiter for l, as a number of writes.
+// mostPausedWrites returns the longest pause of a waiter for l, as a multiple of the duration of one write.
 func mostPausedWrites(l *lock) int { return queuePauseFactor * (1 + len(l.state.Queue)) }
 
 // partOfTimeLeft returns the nth part of the time until ctx's deadline, but at most limit.

@@ -15,10 +15,18 @@ import (
 // which contains both. Each numbers its members differently. For example, if {a, b, c} becomes {c, d, e}, store c is
 // member 2 of the old set and member 0 of the new one. The functions here match stores by name, and express both sets in
 // the numbering of the joint set.
+//
+// A member is a direct child of a set, and is either a store or a nested set. A leaf is a store at any depth. The joint
+// set is flat, so its members are the leaves of the other two.
 
-// WriteQuorum returns the quorums of joint that may have acknowledged a value: those of the old
-// set, and those of the new set if it may have been opened. responses has the sets that each store
-// serves.
+// WriteQuorum returns a test for whether some members of joint may have acknowledged the write of a lock value. The
+// recovery of values uses it to decide whether the stores that it can read have every value. For example, once {a, b,
+// c} has become {c, d, e}, a value may exist only in d and e, so reading a, b and c is not enough.
+//
+// A quorum of the old set always passes the test. A quorum of the new set passes only if the change may have opened
+// that set, which means that clients may use it without the old one. That is so if a store serves the new set or has
+// committed to opening it, or if the stores that did not respond form a new quorum and could thus hide the opening.
+// responses has the sets that each member of joint serves.
 func WriteQuorum(from, to Side, joint *topology.Set, responses []core.SetsResponse) lockvalue.Quorum {
 	_, old := from.Set.Within(joint)
 	_, new := to.Set.Within(joint)
@@ -72,7 +80,9 @@ func ChangeConfig(from, to, joint Side) core.SetChangeConfig {
 	return cfg
 }
 
-// Sources returns, for each member of to, the members of from with which it shares a store.
+// Sources returns, for each member of to, the members of from that have a leaf in common with it. A lease needs this
+// mapping to move between the sets; see [core.Move]. For example, if {a, b, c} becomes {{a, b}, c, d}, the result is
+// {0, 1}, {2} and the empty mask. Unlike the other functions, Sources uses the numbering of each set.
 func Sources(from, to *topology.Set) []core.Mask {
 	memberOf := map[string]int{}
 	eachLeaf(from, func(member int, name string) { memberOf[name] = member })
