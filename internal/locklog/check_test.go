@@ -55,6 +55,9 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 		{"released in time, but the stores responded late", line(0, got, 1, byA) + line(1000, got, 2, byB) + line(2000, released, 1, `,"releasing":1100000000`), "", 0, 0, 0, 2},
 		{"released in time, logged by a fast clock", line(0, got, 1, byA) + line(1000, got, 2, byB) + line(1090, released, 1, ""), "", 0, 1, 0, 2},
 		{"expired in time, but noticed late", line(0, got, 1, byA) + line(6010, got, 2, byB) + line(9000, lost, 1, ""), "", 0, 0, 0, 2},
+		{"released long after its last remaining renewal", line(0, got, 1, byA) + line(20_000, got, 2, byB) + line(21_000, released, 2, "") +
+			line(30_000, released, 1, `,"held":30000000000`), "", 1, 0, 0, 2},
+		{"durations in microseconds", line(0, got, 1, `,"left":6000000`) + line(1000, got, 2, byB) + line(2000, released, 1, `,"held":2000000`), "", 1, 0, 0, 2},
 		{"killed", line(0, got, 1, byA) + line(6010, got, 2, byB), "", 0, 0, 0, 2},
 		{"killed, or the end of the log is missing", line(0, got, 1, byA) + line(1000, got, 2, byB), "", 1, 0, 0, 2},
 		{"the start of the log is missing", line(1000, renewed, 1, byA) + line(2000, got, 2, byB) + line(3000, renewed, 1, ""), "exclusion", 0, 0, 0, 2},

@@ -224,6 +224,9 @@ func (s *span) end(m event) {
 	}
 	s.certainUntil = max(s.certainUntil, s.from.at)
 	s.possibleUntil = s.certainUntil
+	if m.kind == eventEnded && !m.mayFollowExpiry() { // a release after the last known expiry suggests missing renewals
+		s.possibleUntil = max(s.possibleUntil, m.at)
+	}
 	if s.until == 0 && m.mayFollowExpiry() {
 		s.certainUntil = min(s.certainUntil, s.latest().at)
 	}

@@ -96,7 +96,7 @@ func (f *fileReader) reportUnreadable() {
 // readText reads the JSON objects in a line, or in a string that wraps a line. The text around them may
 // be a prefix, as added by container runtimes, or what is left of a truncated record.
 func (f *fileReader) readText(text []byte, depth int) {
-	if !bytes.Contains(text, []byte("lock ")) && !bytes.Contains(text, []byte("owner")) {
+	if !bytes.Contains(text, []byte("lock ")) && !bytes.Contains(text, []byte("owner")) && !bytes.Contains(text, []byte("missed")) {
 		return
 	}
 	var other []byte
@@ -161,13 +161,15 @@ func newDecoder(text []byte) *jsontext.Decoder {
 	return jsontext.NewDecoder(bytes.NewBuffer(text), lenient)
 }
 
-// mentionsEvent reports whether text looks like a record about a held lock, in any format.
+// mentionsEvent reports whether text looks like a record about a held lock, in any format, or like one from which
+// a logger has removed the token or the owner as a secret.
 func mentionsEvent(text []byte) bool {
-	if !bytes.Contains(text, []byte("token")) || !bytes.Contains(text, []byte("owner")) {
+	has := func(part string) bool { return bytes.Contains(text, []byte(part)) }
+	if hasAttributes := (has("token") && has("owner")) || has(`"left":`); !hasAttributes {
 		return false
 	}
 	for message := range messages {
-		if bytes.Contains(text, []byte(message)) {
+		if has(message) {
 			return true
 		}
 	}
