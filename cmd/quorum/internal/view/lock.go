@@ -24,7 +24,9 @@ type Lock struct {
 	Waiting int           `json:"waiting"`
 	Waited  time.Duration `json:"waited"` // the longest wait
 	Slots   int           `json:"slots"`  // the size of a semaphore, or 0 for a plain lock
-	InUse   int           `json:"in_use"` // the number of held slots
+	InUse   int           `json:"in_use"` // the number of slots that are known to be held
+
+	unknown bool // too few stores are available to tell whether the key is held
 }
 
 // Holder is a client that has votes for a key.
@@ -81,7 +83,7 @@ func newLock(status *quorum.Status, now time.Time) Lock {
 	switch {
 	case l.Held:
 	case status.Verdict == quorum.VerdictUnknown:
-		l.Why = "state unknown: too few stores are available"
+		l.Why, l.unknown = "state unknown: too few stores are available", true
 	default:
 		l.Why = "not locked: too few votes"
 	}

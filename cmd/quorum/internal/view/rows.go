@@ -23,13 +23,13 @@ func Rows(list *quorum.Listing) []Lock {
 		}
 		locks = append(locks, l)
 	}
-	return rowsOf(locks)
+	return rowsOf(locks, list.Complete)
 }
 
 // rowsOf is Rows for keys that are already described. The stores do not know semaphores: the semaphore
 // "gpu" is the locks gpu#1, gpu#2 and so on, whose holders have its size in their labels. Its first waiter
 // holds one more lock, the turnstile, and the other waiters queue for that.
-func rowsOf(locks []Lock) (rows []Lock) {
+func rowsOf(locks []Lock, complete bool) (rows []Lock) {
 	locks = slices.DeleteFunc(slices.Clone(locks), func(l Lock) bool { return len(l.Holders) == 0 })
 	semaphores := map[string]*semaphore{}
 	for _, l := range locks {
@@ -54,7 +54,7 @@ func rowsOf(locks []Lock) (rows []Lock) {
 	}
 	for _, s := range semaphores {
 		if len(s.slots) > 0 {
-			rows = append(rows, s.row())
+			rows = append(rows, s.row(complete))
 		}
 	}
 	slices.SortFunc(rows, func(a, b Lock) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Key, b.Key), a.Slots-b.Slots) })
@@ -69,11 +69,12 @@ type semaphore struct {
 	turnstiles []Lock       // one for each size that waiters use
 }
 
-func (s *semaphore) row() Lock {
+// row describes the semaphore. complete is whether every held key was listed.
+func (s *semaphore) row(complete bool) Lock {
 	row := Lock{Key: s.key, Name: Printable(s.key), Slots: s.size}
 	first := 0 // the waiters that hold a turnstile, each of which is also in the queue of every slot
 	for _, t := range s.turnstiles {
-		if t.Held {
+		if t.Held || t.unknown {
 			first++
 		}
 		row.Waiting, row.Waited = row.Waiting+t.Waiting, max(row.Waited, t.Waited)
@@ -90,12 +91,20 @@ func (s *semaphore) row() Lock {
 		if slot.Held {
 			row.InUse++
 		}
+		complete = complete && !slot.unknown
 		holder := slot.Holders[0]
 		holder.Slot = number
 		row.Holders, row.Age = append(row.Holders, holder), max(row.Age, slot.Age)
 		row.Waiting, row.Waited = row.Waiting+max(slot.Waiting-first, 0), max(row.Waited, slot.Waited)
 	}
 	row.Held, row.Who = row.InUse > 0, SlotsInUse(row.InUse, s.size)
+	switch {
+	case complete || row.InUse == s.size:
+	case row.Held:
+		row.Who = "at least " + row.Who
+	default:
+		row.Who = "semaphore, usage unknown"
+	}
 	return row
 }
 

@@ -128,3 +128,64 @@ func TestOutageSaysThatNoLockCanBeGranted(t *testing.T) {
 		}
 	})
 }
+
+// fillSemaphore gives the semaphore "gpu" two holders and two waiters, which have waited for a minute.
+func (f *fixture) fillSemaphore() {
+	for range 4 {
+		gpu, err := f.client().Slots("gpu", 2)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		go func() { _, _ = gpu.Acquire(f.t.Context()) }()
+		f.after(time.Second)
+	}
+	f.after(time.Minute)
+}
+
+func (f *fixture) rows(limit int) []view.Lock {
+	list, err := f.locks.List(f.t.Context(), limit)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return view.Rows(list)
+}
+
+func (f *fixture) stop(store int) {
+	f.faulty[store].Set(storetest.Always(storetest.Fail(context.DeadlineExceeded)))
+}
+
+func TestSemaphoreWithoutAQuorumDoesNotLookEmpty(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.fillSemaphore()
+		f.stop(0)
+		f.after(10 * time.Second)
+		f.stop(1)
+		if l := f.rows(0)[0]; l.Who != "semaphore, usage unknown" || l.Waiting != 2 {
+			t.Errorf("%q with %d waiters", l.Who, l.Waiting)
+		}
+	})
+}
+
+func TestTruncatedListDoesNotShowFreeSlots(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.fillSemaphore()
+		if l := f.rows(1)[0]; l.Who != "at least 1 of 2 slots in use" {
+			t.Errorf("row: %q", l.Who)
+		}
+	})
+}
+
+func TestSemaphoreKeepsItsWaitersWhenOneStoreFails(t *testing.T) {
+	for store := range 3 {
+		withFixture(t, func(t *testing.T, f *fixture) {
+			f.fillSemaphore()
+			f.stop(store)
+			for i := range 40 {
+				if l := f.rows(0)[0]; l.Waiting != 2 || l.Waited < time.Minute {
+					t.Errorf("reading %d without store %d: %q with %d waiters for %v", i, store, l.Who, l.Waiting, l.Waited)
+				}
+				f.after(250 * time.Millisecond)
+			}
+		})
+	}
+}

@@ -191,7 +191,7 @@ func (w *Watcher) pollLocks(ctx context.Context) {
 			}
 		}
 		w.ages.Keep(locks, now, list.Complete)
-		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), rowsOf(locks)
+		s.Held, s.Locks = heldText(scan, s.Given || s.At.IsZero()), rowsOf(locks, list.Complete)
 		s.ListedAt, s.Gap, s.Voters = now, Printable(scan.Gap()), nil
 		if scan.Truncated {
 			s.Gap += " (--max)"

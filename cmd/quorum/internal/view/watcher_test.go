@@ -140,7 +140,7 @@ func TestLossAndForceAreDetectedBetweenPolls(t *testing.T) {
 		if err := forced.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s := f.after(20 * time.Second)
+		s := f.after(30 * time.Second) // outlasts a vote of carol that the force did not replace
 		want := "taken: forcibly acquired from carol by the operator\nstuck: expired because bob did not renew it"
 		if got := process.ReplaceAllString(changeLog(s), ""); got != want || len(s.Locks) > 0 {
 			t.Errorf("changes = %q, want %q; locks: %+v", got, want, s.Locks)
