@@ -20,14 +20,14 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [flags] FILE...",
 		Short: "Check logs for overlapping lock holders",
-		Long: `Check the logs of all clients for overlapping holders and out-of-order fencing tokens.
-The first 20 violations are reported with their time, key, holders and log lines.
-The rest are counted.
+		Long: `Check the logs of all clients for overlapping holders and out-of-order fencing
+tokens. The first 20 violations are reported with their time, key, holders and
+log lines. The rest are counted.
 
-Use run --log, acquire --log, or quorum.Log with slog.JSONHandler at debug level.
-Files may be in any order, rotated or gzipped, and may contain unrelated lines.
-Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by journald.
-Use - for standard input.
+Use run --log, acquire --log, or quorum.Log with slog.JSONHandler at debug
+level. Files may be in any order, rotated or gzipped, and may contain unrelated
+lines. Records may have a prefix, as in Kubernetes, or be wrapped in JSON, as by
+journald. Use - for standard input.
 
 The result is inconclusive if:
   - a lock record is truncated, was dropped, or has other field names or units
@@ -97,18 +97,15 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 		return exit.Silent(exit.Outage)
 	}
 	printFindings(stdout, v.Findings, v.MoreFindings, "")
-	printFindings(stdout, v.Unclear, v.MoreUnclear, "inconclusive, because no later record shows that the first holder still had the lock:\n")
+	printFindings(stdout, v.Unclear, v.MoreUnclear, "inconclusive, because the first holder may no longer have had the lock:\n")
 	if v.Close > 0 {
-		fmt.Fprintf(stdout, "%s of up to %v ignored as within the clock skew of %v (--skew)\n",
-			count(v.Close, "overlap"), v.Longest.Round(time.Microsecond), skew)
+		_ = printLines(stdout, fmt.Sprintf("%s of up to %v ignored as within the clock skew of %v (--skew)",
+			count(v.Close, "overlap"), v.Longest.Round(time.Microsecond), skew))
 	}
 	if v.Late > 0 {
-		fmt.Fprintf(stdout, "%s detected a lost lock up to %v after the next holder had started; "+
-			"writes in that interval are unprotected unless the resource checks fencing tokens\n", count(v.Late, "job"), v.LateBy.Round(time.Millisecond))
+		_ = printLines(stdout, fmt.Sprintf("%s detected a lost lock up to %v after the next holder had started; "+
+			"writes in that interval are unprotected unless the resource checks fencing tokens", count(v.Late, "job"), v.LateBy.Round(time.Millisecond)))
 	}
-	const day = "2006-01-02 15:04:05"
-	_, err := fmt.Fprintf(stdout, "%s on %s from %s to %s UTC: ", count(v.Holdings, "lease"), count(v.Names, "lock"),
-		v.From.UTC().Format(day), v.To.UTC().Format(day))
 	result := "no overlapping holders"
 	switch {
 	case len(v.Findings) > 0:
@@ -118,7 +115,8 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 	case len(v.Gaps) > 0:
 		result = "inconclusive, because the logs are incomplete"
 	}
-	fmt.Fprintln(stdout, result)
+	err := printLines(stdout, fmt.Sprintf("%s on %s from %s to %s UTC: %s", count(v.Holdings, "lease"), count(v.Names, "lock"),
+		v.From.UTC().Format(time.DateTime), v.To.UTC().Format(time.DateTime), result))
 	switch {
 	case len(v.Findings) > 0:
 		return exit.Silent(exit.Failed)

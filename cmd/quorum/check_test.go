@@ -32,7 +32,7 @@ func TestCheckFindsOverlapInRunLogs(t *testing.T) {
 		awaitLog(t, file(machine), "lock released")
 	}
 	code, out, errs := call(t, "check", file("a"), file("c"))
-	if want := "2 leases on 1 lock from "; code != 0 || errs != "" || !strings.HasPrefix(out, want) || !strings.HasSuffix(out, ": no overlapping holders\n") {
+	if want := "2 leases on 1 lock from "; code != 0 || errs != "" || !strings.HasPrefix(out, want) || !strings.HasSuffix(out, ":\n  no overlapping holders\n") {
 		t.Errorf("sequential holders: exit code %d\n%s%s", code, out, errs)
 	}
 	code, out, errs = call(t, "check", "--skew", "0", file("a"), file("b"))

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/quorumlock/quorum/internal/testserver"
 )
 
@@ -386,6 +388,14 @@ func TestHelpListsCommonCommandsAndFlagsFirst(t *testing.T) {
 	} {
 		if code, out, errs := call(t, args...); code != 0 || !regexp.MustCompile("(?s)"+pattern).MatchString(out) {
 			t.Errorf("quorum %q: code %d, want a match for %s\n%s%s", args, code, pattern, out, errs)
+		}
+	}
+}
+
+func TestHelpFits80Columns(t *testing.T) {
+	for commands := []*cobra.Command{newRoot()}; len(commands) > 0; commands = append(commands[1:], commands[0].Commands()...) {
+		if wide := regexp.MustCompile(`.{81,}`).FindString(commands[0].Long + "\n" + commands[0].Example); wide != "" {
+			t.Errorf("%s: %q", commands[0].CommandPath(), wide)
 		}
 	}
 }

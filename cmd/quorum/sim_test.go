@@ -113,7 +113,7 @@ func TestSimSizeTable(t *testing.T) {
 func TestSimSizeRecommendations(t *testing.T) {
 	t.Parallel()
 	code, out, errs := call(t, strings.Fields("sim size --hold 30s --outage 5m/month --loss 1% --pause 2s --stores 1,3 --ttl 3s,10s")...)
-	advice := regexp.MustCompile(`(?m)^3 stores, TTL 10s: at most one lease per million is lost, and no overlapping holders were found\.$`)
+	advice := regexp.MustCompile(`(?m)^3 stores, TTL 10s: at most one lease per million is lost,\s+and no overlapping holders were found\.$`)
 	if code != 0 || !advice.MatchString(out) ||
 		!regexp.MustCompile(`(?m)^ +3 +3s +\d{4,} +\S+ +0 +\d+$`).MatchString(out) {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)

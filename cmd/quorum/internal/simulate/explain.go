@@ -39,13 +39,14 @@ func newExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [flags] [NAME]",
 		Short: "Render a failure scenario as an HTML timeline",
-		Long: `Simulate the scenario NAME and render it as a self-contained HTML page. The timeline shows
-each client and store, their messages, and when each client's lease is valid.
+		Long: `Simulate the scenario NAME and render it as a self-contained HTML page. The
+timeline shows each client and store, their messages, and when each client's
+lease is valid.
 
 Without NAME, list the built-in scenarios. Use --file for a custom scenario.
 
-With --seed, draw the run that quorum sim makes with the same seed and flags, including the
-recovery after the faults stop.`,
+With --seed, draw the run that quorum sim makes with the same seed and flags,
+including the recovery after the faults stop.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 || (len(args) == 1 && x.file != "") {
 				return exit.Usagef("specify either one scenario name or --file; see quorum sim explain --help")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/top"
 	"github.com/quorumlock/quorum/internal/core"
 	"github.com/quorumlock/quorum/internal/sim"
 )
@@ -37,28 +38,31 @@ func newSize() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "size [flags]",
 		Short: "Estimate the number of stores and the TTL you need",
-		Long: `Simulate jobs under the given fault rates. For each number of stores and TTL, estimate how
-many jobs per million have these outcomes:
+		Long: `Simulate jobs under the given fault rates. For each number of stores and TTL,
+estimate how many jobs per million have these outcomes:
 
   lost         the lock is lost before the job finishes
   no lock      a free lock cannot be acquired within 30 seconds
   two holders  another client has a valid lease at the same time
-  stale write  the job writes after a later holder has written, for example after a pause;
-               only a resource that checks fencing tokens rejects such a write
+  stale write  the job writes after a later holder has written, for example
+               after a pause; only a resource that checks fencing tokens rejects
+               such a write
 
-The command recommends the fewest stores, and then the shortest TTL, with at most 10 lost
-locks and 100 failed acquisitions. The TTL must also outlast --pause at the worst moment.
-A shorter TTL frees a crashed job's lock sooner. The command recommends more stores only
-for a gain that exceeds the sampling noise.
+The command recommends the fewest stores, and then the shortest TTL, with at
+most 10 lost locks and 100 failed acquisitions. The TTL must also outlast
+--pause at the worst moment. A shorter TTL frees a crashed job's lock sooner.
+The command recommends more stores only for a gain that exceeds the sampling
+noise.
 
-A job stops when a fifth of the TTL is left, which is the default margin of Do, Elect,
-partitions and quorum run. Each restart waits until quorum status --spare 1 would succeed.
+A job stops when a fifth of the TTL is left, which is the default margin of Do,
+Elect, partitions and quorum run. Each restart waits until this would succeed:
+quorum status --spare 1
 
   quorum sim size --hold 30s --outage 5m/month --loss 1% --pause 2s
-  quorum sim size --stores 3 --ttl 15s --hold 2m --restarts 10s/week --against redlock
+  quorum sim size --stores 3 --ttl 15s --restarts 10s/week --against redlock
 
-Omitted fault rates come from --load: calm has no faults, and hostile has a poor network
-and frequent faults.`,
+Omitted fault rates come from --load: calm has no faults, and hostile has a poor
+network and frequent faults.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return exit.Usagef("size accepts no arguments; see quorum sim size --help")
@@ -122,6 +126,9 @@ func (s *size) setups() ([]setup, error) {
 	}
 	if s.against != "" && s.against != "redlock" {
 		return nil, exit.Usagef("--against %q: only redlock is supported", s.against)
+	}
+	if len(s.orders) == 0 || len(s.strategies) == 0 {
+		return nil, exit.Usagef("--order and --strategy must not be empty; omit a flag to use its default")
 	}
 	var out []setup
 	for _, n := range s.stores {
@@ -192,9 +199,15 @@ func (s *size) run(stdout io.Writer) error {
 		})
 	}
 	running.Wait()
-	fmt.Fprintf(stdout, "%s\n\nOutcomes per million jobs:\n\n", s.describe())
+	_ = printWrapped(stdout, s.describe()+"\n\nOutcomes per million jobs:\n")
 	s.table(stdout, rows, results)
-	_, err = fmt.Fprintf(stdout, "\n%s\n", s.advice(rows, results))
+	return printWrapped(stdout, "\n"+s.advice(rows, results))
+}
+
+func printWrapped(w io.Writer, text string) (err error) {
+	for line := range strings.SplitSeq(text, "\n") {
+		err = top.Paragraph(w, "", line)
+	}
 	return err
 }
 

@@ -15,7 +15,21 @@ func sizeOutput(t *testing.T, flags string) string {
 	if err := cmd.Execute(); err != nil {
 		t.Fatal(err)
 	}
+	if wide := regexp.MustCompile(`.{81,}`).FindString(out.String()); wide != "" {
+		t.Errorf("wider than 80 columns: %q", wide)
+	}
 	return out.String()
+}
+
+func TestSizeRejectsAnEmptyList(t *testing.T) {
+	for _, flag := range []string{"--order=", "--strategy="} {
+		cmd := newSize()
+		cmd.SetArgs([]string{flag})
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		if err := cmd.Execute(); err == nil || !strings.Contains(err.Error(), "must not be empty") {
+			t.Errorf("%s: %v", flag, err)
+		}
+	}
 }
 
 func TestSizeReportsStaleWritesAndSuggestsATTLThatAvoidsThem(t *testing.T) {
@@ -23,7 +37,7 @@ func TestSizeReportsStaleWritesAndSuggestsATTLThatAvoidsThem(t *testing.T) {
 	for _, renewal := range []string{"", "--renew-every 1s"} {
 		flags := renewal + " --load calm --pause 8s --stores 3 --seeds 1 --ttl "
 		short := sizeOutput(t, flags+"5s")
-		suggested := regexp.MustCompile(`No TTL in the table is long enough .* Try a TTL of (\S+)\.`).FindStringSubmatch(short)
+		suggested := regexp.MustCompile(`(?s)No TTL in the table is long enough .* Try a TTL of (\S+)\.`).FindStringSubmatch(short)
 		manyStale := regexp.MustCompile(`(?m)^ +3 +5s +\d{6,} +0 +0 +\d{6,}$`).MatchString(short)
 		if suggested == nil || !manyStale || strings.Contains(short, "no overlapping holders") {
 			t.Fatalf("want many stale writes and a longer TTL, got:\n%s", short)

@@ -192,9 +192,12 @@ func formatTime(t, now time.Time) string {
 }
 
 // wrap breaks text into lines at spaces.
-func wrap(text, style string, width int) (all []line) {
+func wrap(text, style string, width int) []line { return fill(strings.Fields(text), style, width) }
+
+// fill puts as many words on each line as fit.
+func fill(words []string, style string, width int) (all []line) {
 	row := ""
-	for word := range strings.FieldsSeq(text) {
+	for _, word := range words {
 		if row != "" && width > 0 && cells(row)+1+cells(word) > width {
 			all = append(all, line{row, style})
 			row = ""

@@ -35,11 +35,25 @@ func Paragraph(w io.Writer, prefix, text string) error {
 		return writeLines(w, []line{{text: prefix + text}})
 	}
 	indent := strings.Repeat(" ", cmp.Or(cells(prefix), 2))
-	lines := wrap(text, "", max(width-len(indent), width/2))
+	width = max(width-len(indent), width/2)
+	lines := fill(phrases(text, width), "", width)
 	for i := range lines {
 		lines[i].text, prefix = prefix+lines[i].text, indent
 	}
 	return writeLines(w, lines)
+}
+
+// phrases splits text at its punctuation, so that a line break does not fall inside a command or an error
+// message that the reader may copy. A phrase that is wider than a line is split into words, unless it is a command.
+func phrases(text string, width int) (all []string) {
+	for phrase := range strings.SplitSeq(strings.NewReplacer(", ", ",\n", "; ", ";\n", ": ", ":\n", ". ", ".\n").Replace(text), "\n") {
+		if isCommand := strings.HasPrefix(phrase, "run ") || strings.HasPrefix(phrase, "see "); isCommand || cells(phrase) <= width {
+			all = append(all, phrase)
+		} else {
+			all = append(all, strings.Fields(phrase)...)
+		}
+	}
+	return all
 }
 
 // Table writes rows without control characters. To make them fit, it shortens only a column with the title
