@@ -46,8 +46,8 @@ func Credentials(ctx context.Context, dsn *url.URL) func() *url.Userinfo {
 // account or the host. The zero value is ready for concurrent use.
 type LoginPause struct{ pause credentials.Pause }
 
-// Do calls login and returns its error. If login reports a rejection, further calls for the same user and password
-// return that error for a few seconds, without calling login.
+// Do calls login and returns its error. If login keeps reporting rejections, further calls for the same user and
+// password return the latest one for up to a few seconds, without calling login.
 func (p *LoginPause) Do(user *url.Userinfo, login func() (rejected bool, err error)) error {
 	if rejection := p.pause.Begin(user.String()); rejection != nil {
 		return rejection

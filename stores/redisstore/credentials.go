@@ -125,7 +125,8 @@ func (h *loginHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 			}
 		}
 		err := next(ctx, cmd)
-		if isAuth || (isHello && err == nil) {
+		authFollows := err != nil && responded(err) && !atConnectionLimit(err)
+		if isAuth || (isHello && !authFollows) {
 			h.pause.End(err, redis.HasErrorPrefix(err, "WRONGPASS"))
 		}
 		return err

@@ -3,6 +3,8 @@
 package redisstore_test
 
 import (
+	"errors"
+	"io/fs"
 	"testing"
 	"time"
 
@@ -66,4 +68,22 @@ func TestRejectedLoginIsPaused(t *testing.T) {
 	acceptance.PausesLogins(t, redisstore.Opener(),
 		func(password string) string { return "redis://app:" + password + "@" + node.Addr },
 		func(password string) { mustDo(t, client(t, node.Addr), "acl", "setuser", "app", ">"+password) })
+}
+
+func TestOutageAfterRejectedLoginsIsNotTakenForAnother(t *testing.T) {
+	t.Parallel()
+	node := testserver.Redis(t, testserver.RedisConfig("user app on >right ~* &* +@all"))
+	s := fromDSN(t, "redis://app:wrong@"+node.Addr)
+	rejected := func() bool {
+		_, err := s.Acquire(t.Context(), request("k", owner()))
+		return errors.Is(err, fs.ErrPermission)
+	}
+	await(t, "a rejection", rejected)
+	time.Sleep(200 * time.Millisecond) // the next pause is this long
+	await(t, "another rejection", rejected)
+	node.Terminate()
+	await(t, "a failed connection", func() bool { return !rejected() })
+	if rejected() {
+		t.Error("a server that is down was reported to reject the login")
+	}
 }

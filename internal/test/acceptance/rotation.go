@@ -49,7 +49,7 @@ func AwaitRenewal(t *testing.T, s quorum.Store, r quorum.Request) {
 	})
 }
 
-// PausesLogins checks that a store does not repeat a rejected login immediately, and that it recovers once the
+// PausesLogins checks that a store pauses logins after repeated rejections, and that it recovers once the
 // server accepts the password or the DSN has another one. accept makes the server accept a password.
 func PausesLogins(t *testing.T, o quorum.Opener, dsn func(password string) string, accept func(password string)) {
 	t.Helper()
@@ -58,16 +58,20 @@ func PausesLogins(t *testing.T, o quorum.Opener, dsn func(password string) strin
 		return errors.Is(err, fs.ErrPermission)
 	}
 	s, _ := OpenRotatable(t, o, dsn("late"))
-	began := time.Now()
 	Await(t, "a rejection", func() bool { return rejected(s) })
+	time.Sleep(time.Second) // the next pause is this long
+	began := time.Now()
+	Await(t, "another rejection", func() bool { return rejected(s) })
 	accept("late")
-	if !rejected(s) && time.Since(began) < time.Second { // on a slow machine, the pause may be over
+	if !rejected(s) && time.Since(began) < time.Second/2 { // on a slow machine, the pause may be over
 		t.Error("the store repeated a rejected login immediately")
 	}
 	Await(t, "a login after the pause", func() bool { return !rejected(s) })
 
 	s, rotate := OpenRotatable(t, o, dsn("wrong"))
 	Await(t, "a rejection", func() bool { return rejected(s) })
+	time.Sleep(time.Second / 2)
+	Await(t, "another rejection", func() bool { return rejected(s) })
 	rotate(dsn("late"))
 	if rejected(s) {
 		t.Error("a new password did not end the pause")
