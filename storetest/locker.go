@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -16,7 +15,7 @@ import (
 //	locks := storetest.NewLocker(t, memstore.New("test"))
 func NewLocker(t testing.TB, s quorum.Store, options ...quorum.Option) *quorum.Locker {
 	t.Helper()
-	l, err := quorum.New(s, append([]quorum.Option{quorum.WithClock(clock.Go())}, options...)...)
+	l, err := quorum.New(s, options...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,8 +7,8 @@
 // Stores created by [New] are independent. [Opener] accepts DSNs of the form memory://name, and
 // equal names share their data.
 //
-// A store follows the clock of a testing/synctest bubble, as does the Locker of storetest.NewLocker.
-// An hour of renewals then takes no real time. With [quorum.New], pass quorum.WithClock(clock.Go()).
+// A store follows the clock of a testing/synctest bubble, as does a Locker. An hour of renewals then
+// takes no real time.
 //
 // To test how a program handles data loss, use [Forgetful] and [Store.Restart].
 package memstore
