@@ -12,7 +12,7 @@ func TestErrorsIncludeLineNumbers(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"a.yaml", "stores: memory://a\n\ntll: 3s\n", `line 3: unknown setting "tll"`},
 		{"a.yaml", "reports:\n  stores: memory://a\n  tll: 3s\n", `line 3: resource "reports" has an unknown setting "tll"`},
-		{"a.yaml", "stores: memory://a\nttl: soon\n", `line 2: resource "default": ttl: expected a duration with a unit, such as "30s", got "soon"`},
+		{"a.yaml", "stores: memory://a\nttl: soon\n", `line 2: resource "default": ttl: expected a duration with a unit, such as "30s" (ms, s, m or h, in lowercase and without a space), got "soon"`},
 		{"a.yaml", "stores: memory://a\nttl: 30\n", `line 2: resource "default": ttl: expected a duration with a unit`},
 		{"a.yaml", "default: {stores: memory://a}\nttl: 3s\n", `line 2: move ttl into the "default" resource`},
 		{"a.yaml", "reports: {stores: memory://a, max_ttl: 2m,\n  max-ttl: 3m}\n", `line 1: resource "reports": max_ttl is also set in`},
