@@ -144,7 +144,7 @@ func (f *file) parseTOML(text []byte) error {
 	parser := unstable.Parser{}
 	parser.Reset(text)
 	var table []string
-	for count := 1; parser.NextExpression(); count++ {
+	for count := 0; parser.NextExpression(); {
 		e := parser.Expression()
 		var path []string
 		line := 0
@@ -155,7 +155,7 @@ func (f *file) parseTOML(text []byte) error {
 				return errTooDeep
 			}
 		}
-		if count > maxKeys {
+		if count += max(tomlKeys(e), 1); count > maxKeys {
 			return errTooManyKeys
 		}
 		if e.Kind == unstable.KeyValue {
@@ -168,6 +168,17 @@ func (f *file) parseTOML(text []byte) error {
 		f.lines[at] = line
 	}
 	return toml.Unmarshal(text, &f.values) // it reports any error of the parser, with its line
+}
+
+// tomlKeys counts the assignments in a node, including those of inline tables.
+func tomlKeys(node *unstable.Node) (n int) {
+	if node.Kind == unstable.KeyValue {
+		n++
+	}
+	for children := node.Children(); children.Next(); {
+		n += tomlKeys(children.Node())
+	}
+	return n
 }
 
 var lineNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`line \d+`) })

@@ -43,6 +43,7 @@ func TestOversizedInputIsRejectedBrieflyWithItsCause(t *testing.T) {
 		{"resources.yaml", numbered("r%d: memory://a\n", 10_001), many},
 		{"resources.json", "{" + numbered(`"r%d": "memory://a",`, 10_000) + `"z": "local"}`, many},
 		{"resources.toml", numbered("r%d='memory://a'\n", 50_000), many},
+		{"inline.toml", "a = {" + numbered("r%d=1,", 20_000) + "r1=1}", many}, // the decoder would find the duplicate
 		{"tables.toml", numbered("[r%d]\n", 10_001), many},
 		{"bomb.yaml", bomb, aliases},
 		{"repeated-string.yaml", "a: &a " + long + "\n" + numbered("r%d: *a\n", 5000), aliases},

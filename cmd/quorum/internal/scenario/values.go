@@ -80,7 +80,7 @@ func parsePercent(text string) (int64, error) {
 	return int64(v * 10_000), nil
 }
 
-// ParseTime parses a duration in formats such as "30 s", "1.5h", "30d" or "month".
+// ParseTime parses a duration in formats such as "30s", "1.5h", "30d" or "month".
 func ParseTime(text string) (time.Duration, error) {
 	found := longTime().FindStringSubmatch(strings.ToLower(text))
 	if found == nil {
@@ -90,7 +90,7 @@ func ParseTime(text string) (time.Duration, error) {
 	if found[1] != "" {
 		n, err = strconv.ParseFloat(found[1], 64)
 	}
-	days := map[byte]float64{'d': 1, 'w': 7, 'm': 30, 'y': 365}[found[2][0]]
+	days := map[byte]float64{'h': 1.0 / 24, 'd': 1, 'w': 7, 'm': 30, 'y': 365}[found[2][0]]
 	n *= days * float64(24*time.Hour)
 	if err != nil || n > math.MaxInt64 {
 		return 0, fmt.Errorf("%q is longer than 292 years", text)
@@ -99,5 +99,5 @@ func ParseTime(text string) (time.Duration, error) {
 }
 
 var longTime = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\s*([0-9]*\.?[0-9]*)\s*(d|days?|w|weeks?|months?|y|years?)\s*$`)
+	return regexp.MustCompile(`^\s*([0-9]*\.?[0-9]*)\s*(hours?|d|days?|w|weeks?|months?|y|years?)\s*$`)
 })
