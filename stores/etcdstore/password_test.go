@@ -316,3 +316,31 @@ func TestOutdatedJWTIsReplaced(t *testing.T) {
 	server.setPassword(t, password)
 	watching(t, s, requests[0])
 }
+
+// A stream keeps the auth token with which it was opened, and stays open for as long as it has a watch.
+func TestWatchesBesideAStreamWithAnExpiredTokenShareALogin(t *testing.T) {
+	t.Parallel()
+	server := newPasswordServer(t)
+	s := opened(t, workerDSN(server.Addr))
+	declareNew(t, s)
+	watching(t, s, newRequest("old", quorum.Owner{}))
+	server.setPassword(t, password)
+	before := server.Logins()
+	for i := range 2 * fewLogins {
+		watching(t, s, newRequest(fmt.Sprint("new-", i), quorum.Owner{}))
+	}
+	if logins := server.Logins() - before; logins > fewLogins {
+		t.Errorf("%d watches caused %d logins", 2*fewLogins, logins)
+	}
+}
+
+func TestWatchesStartAfterManyTokensHaveExpired(t *testing.T) {
+	t.Parallel()
+	server := newPasswordServer(t)
+	s := opened(t, workerDSN(server.Addr))
+	declareNew(t, s)
+	for i := range 8 {
+		watching(t, s, newRequest(fmt.Sprint("k-", i), quorum.Owner{}))
+		server.setPassword(t, password)
+	}
+}

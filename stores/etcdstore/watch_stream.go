@@ -17,15 +17,17 @@ import (
 // uses.
 
 // streamID identifies the watches that share a stream. After a reconnection, new watches must not
-// join the stream on the dead connection, nor a retry the stream that rejected it.
+// join the stream on the dead connection, nor a retry the stream that rejected it. A stream also keeps
+// the auth token with which it was opened, so watches that start after a login need a new one.
 type streamID struct {
-	connected int64 // the value of Store.reconnected
-	retries   int   // see streamRejected
+	connected int64  // the value of Store.reconnected
+	retries   int    // see streamRejected
+	nextLogin *login // identifies the auth token; nil for a client that was passed to [New]
 }
 
 // context selects the stream, because the etcd client groups watches by their metadata.
 func (id streamID) context(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "quorum-stream", fmt.Sprint(id))
+	return metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "quorum-stream", fmt.Sprint(id.connected, id.retries))
 }
 
 // watchStreams closes each stream when its last watch has ended. The etcd client does not do so if a
