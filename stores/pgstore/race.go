@@ -53,16 +53,18 @@ func (s *Store) responsiveConn(ctx context.Context, limit time.Duration) (conn, 
 
 // compete adds a request to the race whenever another call has left a working connection, until the race ends.
 // If pinging is true, it also adds one as soon as the pings have taken all idle connections, which makes the pool
-// dial. left is what remains of the call's timeout, and seen is s.lastResponse at the start of the race.
+// dial, or after stalledWait, because a connection that is still idle has probably responded to its ping.
+// left is what remains of the call's timeout, and seen is s.lastResponse at the start of the race.
 //
 // The call must have ample time for its statement. pgx closes a connection whose statement times out, and that
 // may be the last one that works.
 func (s *Store) compete(race *connRace, pinging bool, timeout, left time.Duration, seen int64) {
+	pinged := uptime() + stalledWait
 	for deadline := uptime() + left; delay.Sleep(race.ctx, max(idlePoll, timeout/checksPerTimeout)); {
 		latest := s.lastResponse.Load()
 		hasTime := deadline-uptime() > max(2*time.Duration(s.lastStatement.Load()), stallLimit(timeout))
 		switch idle, _ := s.db.stats(); {
-		case idle == 0 && pinging:
+		case pinging && (idle == 0 || uptime() >= pinged):
 			pinging = false
 			race.enter(s.db.conn)
 		case idle > 0 && latest != seen && hasTime:
