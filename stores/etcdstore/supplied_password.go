@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/storekit/credentials"
 )
 
 // A client with a password that was passed to [New] logs in by itself, once for every request whose auth token is
@@ -21,7 +22,7 @@ const tokenIdleAfter = time.Minute
 
 // passwordGate holds back the requests of such a client. A nil gate holds back none.
 type passwordGate struct {
-	rejected rejectedLogin
+	pause credentials.Pause
 
 	mu     sync.Mutex
 	served time.Time     // the wall-clock time of the last success; zero at first and after a rejected login
@@ -47,7 +48,7 @@ func (g *passwordGate) pass(ctx context.Context, send func() error) error {
 		_ = delay.UntilClosed(waiting, first) // the request is sent in either case
 		stop()
 	}
-	if err := g.rejected.check(nil); err != nil {
+	if err := g.pause.Begin(""); err != nil { // the credentials cannot change
 		return err
 	}
 	err := send()
@@ -77,7 +78,7 @@ func (g *passwordGate) endFirst() {
 
 // note records the result of a request.
 func (g *passwordGate) note(err error) {
-	g.rejected.note(nil, err)
+	g.pause.End(rpctypes.ErrAuthFailed, errors.Is(err, rpctypes.ErrAuthFailed))
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
