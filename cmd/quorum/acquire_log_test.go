@@ -112,7 +112,7 @@ func TestReleaseThroughTheRenewerPasses(t *testing.T) {
 	h.check().expect(0)
 }
 
-// The log of a real overlap cannot be told from that of a release from elsewhere, but it must not pass.
+// The log of a real overlap looks like that of a release from elsewhere, but it must not pass.
 func TestDeletedVoteDoesNotPass(t *testing.T) {
 	t.Parallel()
 	for _, notice := range []string{"held", "release"} {

@@ -9,7 +9,7 @@ import (
 // This file removes a lease's votes from the stores, and finds out whether they were still there. A release goes to every
 // store that may have a vote, and is retried until ReleaseLimit. The caller waits less long. For example, two of three
 // stores acknowledge and the third is slow: the lock is free, so Release returns and the retries continue. If the two
-// report instead that the vote was gone, another client may have held the lock, and the holder is told so. A rollback is
+// report instead that the vote was gone, another client may have held the lock, and the release reports that. A rollback is
 // the release of a failed attempt.
 
 // Lose ends the lease and sends nothing: its holder may still be stopping, so only its
