@@ -7,8 +7,8 @@
 //	fmt.Println("took", c.Now().Sub(start))
 //
 // Locks use [System]. Unlike time.Since on most systems, it keeps running during system suspend, so a
-// laptop that wakes after an hour finds its leases expired. [Go], [Manual] and [Drift] are for
-// tests.
+// laptop that wakes after an hour finds its leases expired. [Default] replaces it with [Go] in a
+// testing/synctest bubble. [Manual] and [Drift] are for tests.
 package clock
 
 import (

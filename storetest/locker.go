@@ -9,8 +9,8 @@ import (
 )
 
 // NewLocker returns a Locker for testing code that takes locks. New and freshly erased stores vote
-// immediately. When the test ends, the Locker is closed and its locks are released. It follows the
-// clock of a testing/synctest bubble.
+// immediately. When the test ends, the Locker is closed and its locks are released. With a memstore,
+// it follows the clock of a testing/synctest bubble.
 //
 //	locks := storetest.NewLocker(t, memstore.New("test"))
 func NewLocker(t testing.TB, s quorum.Store, options ...quorum.Option) *quorum.Locker {

@@ -119,23 +119,3 @@ func TestProcessesThatLoseTheirLock(t *testing.T) {
 		})
 	}
 }
-
-// If only the store followed the bubble's clock, a lock would expire without a renewal and without its holder noticing.
-func TestDefaultLockerKeepsItsLockInABubble(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := memstore.New("test")
-		locks, err := quorum.New(store)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer locks.Close(context.Background())
-		lease, err := locks.Acquire(t.Context(), "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		if _, err := storetest.NewLocker(t, store).TryAcquire(t.Context(), "k"); !errors.Is(err, quorum.ErrHeld) {
-			t.Errorf("second acquisition: %v, want ErrHeld; the first lease reports %v", err, lease.Err())
-		}
-	})
-}

@@ -7,8 +7,8 @@
 // Stores created by [New] are independent. [Opener] accepts DSNs of the form memory://name, and
 // equal names share their data.
 //
-// A store follows the clock of a testing/synctest bubble, as does a Locker. An hour of renewals then
-// takes no real time.
+// A store and a Locker that are created in a testing/synctest bubble follow its clock. An hour of
+// renewals then takes no real time. Create both in the bubble that uses them.
 //
 // To test how a program handles data loss, use [Forgetful] and [Store.Restart].
 package memstore

@@ -35,8 +35,8 @@ type settings struct {
 	forgetful bool
 }
 
-// WithClock sets the store's clock. The default is [clock.Go]. The store's time starts at the wall
-// time of its creation and advances with this clock.
+// WithClock sets the store's clock. The default is [clock.Default]. The store's time starts at the
+// wall time of its creation and advances with this clock.
 func WithClock(c clock.Clock) Option { return func(s *settings) { s.clock = c } }
 
 // Forgetful makes the store report in its Limits that it may lose acknowledged writes, like a
@@ -46,7 +46,7 @@ func Forgetful() Option { return func(s *settings) { s.forgetful = true } }
 // New returns an empty store with the given name. It needs no initial quarantine and grants locks
 // immediately.
 func New(name string, options ...Option) *Store {
-	set := settings{clock: clock.Go()}
+	set := settings{clock: clock.Default()}
 	for _, o := range options {
 		if o != nil {
 			o(&set)
