@@ -8,9 +8,9 @@ import (
 	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
-// If every store is either in quarantine or serves another set, the client may list new stores that no
+// If every store is in quarantine or has a different quorum configuration, the client may list new stores that no
 // membership change has added, which is a mismatch. The stores in quarantine may also have restarted while
-// the others have missed a change, which is an outage. This file tells the two apart.
+// the others have missed a change, which is an outage. This file distinguishes the two cases.
 
 // mayBeOutage reports whether f, which may be nil, is a mismatch that depends on stores in quarantine.
 func (f *failure) mayBeOutage() bool {
@@ -21,7 +21,7 @@ func hasQuarantine(votes []Vote) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Outcome == OutcomeQuarantined || hasQuarantine(v.Votes) })
 }
 
-// awaitLaggingStores reads which sets the stores serve. If that shows an outage, it replaces the failure of the call,
+// awaitLaggingStores reads the stores' configurations. If that shows an outage, it replaces the failure of the call,
 // and reports whether the caller waits for another attempt.
 func (a *acquisition) awaitLaggingStores() bool {
 	b, ctx, pause := a.backend, a.ctx, stagePause

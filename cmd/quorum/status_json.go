@@ -20,9 +20,9 @@ type statusJSON struct {
 	Stores []storeJSON `json:"stores"`
 }
 
-// usageJSON is how long a lock or semaphore has been held, and who waits for it.
+// usageJSON reports how long a lock or semaphore has been held, the number of waiters and the longest wait.
 type usageJSON struct {
-	AgeMS    int64 `json:"age_ms"` // of the oldest holder; 0 unless one is known
+	AgeMS    int64 `json:"age_ms"` // the age of the oldest holder; 0 if unknown
 	Waiting  int   `json:"waiting"`
 	WaitedMS int64 `json:"waited_ms"` // the longest wait
 }

@@ -65,8 +65,8 @@ func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordR
 }
 
 // addStuckTime accounts for elapsed quarantines that cannot end yet: either an unresponsive store
-// may know higher tokens, or a store has a configuration mismatch and no quorum votes; see [core.Recovery].
-// overdue holds the time since each quarantine elapsed.
+// may have issued higher tokens, or a store has a configuration mismatch and the voting stores form no quorum;
+// see [core.Recovery]. overdue holds the time since each quarantine elapsed.
 func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
 	if e.Set.Nested() {
 		return // each nested set has a separate rule

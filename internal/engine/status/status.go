@@ -38,7 +38,7 @@ type Vote struct {
 	Recent bool // granted less than [RecentFor] ago
 }
 
-// RecentFor is the time that a new lease gets to collect the votes that it did not need for a quorum.
+// RecentFor is how long a new lease may take to collect the votes that it did not need for a quorum.
 const RecentFor = time.Second
 
 // Evaluator evaluates the states of a set's stores. Its methods take one state for each leaf.
@@ -104,7 +104,7 @@ func tallyOf(s Store) keyState {
 }
 
 // Spare returns how many more stores may fail before locks or values become unavailable, or -1 if
-// they are. locksOnly reports that only values are unavailable.
+// they already are. locksOnly reports that only values are unavailable.
 //
 // The result is also at most the number of failures that each holder of the key survives. A store
 // without the holder's vote does not help it: the holder may be paused, or another client's vote may
@@ -175,7 +175,7 @@ func spare(set *topology.Set, states []Store, works func(Store) bool) int {
 	}
 }
 
-// MayCatchUp reports whether a store serves another set while a quorum serves this one.
+// MayCatchUp reports whether a store has a configuration mismatch while a quorum has this set's configuration.
 func (e Evaluator) MayCatchUp(states []Store) bool {
 	return len(states) <= core.MaxMembers && e.Set.IsQuorum(func(i int) bool { return !states[i].Failed }) &&
 		slices.ContainsFunc(states, func(s Store) bool { return s.Mismatch })

@@ -11,8 +11,8 @@ func TestOnlyStoresWithoutATraceOfAChangeConfirmAMismatch(t *testing.T) {
 		readings []SetsResponse
 		want     bool
 	}{
-		"new stores beside a used one":     {[]SetsResponse{plain, plain, foreign}, true},
-		"a quorum serves another set":      {[]SetsResponse{flagged, foreign, foreign}, true},
+		"new stores and a used one":        {[]SetsResponse{plain, plain, foreign}, true},
+		"a quorum has a mismatch":          {[]SetsResponse{flagged, foreign, foreign}, true},
 		"a store has missed a change":      {[]SetsResponse{plain, flagged, foreign}, false},
 		"a store has missed its start":     {[]SetsResponse{joined, joined, foreign}, false},
 		"the store has since been updated": {[]SetsResponse{plain, plain, plain}, false},

@@ -14,7 +14,7 @@ const MaxFindings = 20
 
 // Verdict is the result of checking logs.
 type Verdict struct {
-	// Findings are certain violations, most severe first: concurrent holders or a fencing token
+	// Findings are definite violations, most severe first: concurrent holders or a fencing token
 	// that is too low. Only the most severe is reported for each pair of leases.
 	Findings []Finding
 	// Unclear lists overlaps in which the first holder may already have exited or been released,

@@ -17,7 +17,7 @@
 //	quorum.Log(slog.New(slog.NewJSONHandler(file, &slog.HandlerOptions{Level: slog.LevelDebug})))
 //
 // Files can be read in any order, and may contain unrelated lines and the output of several processes.
-// A finding rests only on what is certain: a lease counts until the last line that shows it was still
+// Findings use only conclusive evidence: a lease counts until the last line that shows it was still
 // held. Logs pass only if the [Verdict] also has no unclear cases and no gaps, such as a truncated
 // record or another format. Memory use is proportional to the number of leases.
 package locklog

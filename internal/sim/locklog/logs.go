@@ -13,7 +13,7 @@ type Logs struct {
 	leases   map[leaseID]*leaseLog
 	interned map[string]string // interned labels and keys
 	gaps     []Gap
-	from     int64 // the time of the first event of a lock, and of the last one
+	from     int64 // the times of the first and last lock events
 	to       int64
 }
 
@@ -184,7 +184,7 @@ func (l *leaseLog) spans(key string) []span {
 	return all
 }
 
-// allowForReleaseElsewhere shortens the certain part of a lease that has a handle. Any process can release
+// allowForReleaseElsewhere shortens the time for which a lease with a handle was certainly held. Any process can release
 // such a lease, and the holder notices only at its next renewal. For example, quorum acquire renews at 0 s,
 // another machine releases at 1 s, a successor starts at 2 s, and quorum acquire logs a loss at 5 s. A real
 // overlap leaves the same log, so the time after the last renewal is unclear.
@@ -213,7 +213,7 @@ func (s *span) latest() event {
 }
 
 // end closes a span at a line, which may be late: a paused process logs only when it resumes, and
-// others see a writer's downgrade before it does.
+// other processes see a writer's downgrade before it does.
 func (s *span) end(m event) {
 	s.to, s.certainUntil = m, m.at
 	if s.until > 0 {

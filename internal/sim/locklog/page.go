@@ -19,8 +19,8 @@ const (
 	pageLeases = 40
 )
 
-// Page draws the holders of one lock as a web page: around the first finding, or the first unclear
-// case, or else the latest ones.
+// Page renders the holders of one lock as a web page. It shows those around the first finding or the first
+// unclear case. If there is neither, it shows the most recent holders.
 func (l *Logs) Page(out io.Writer, v *Verdict) error {
 	show := simpage.Show{Title: "Most recent lock holders"}
 	var key string

@@ -154,7 +154,7 @@ func children(value jsontext.Value) (all []jsontext.Value) {
 	}
 }
 
-// lenient accepts a name that Logger.With has repeated, and text that a collector has cut inside a character.
+// lenient accepts duplicate names, which Logger.With can produce, and text that a collector has truncated inside a character.
 var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
 func newDecoder(text []byte) *jsontext.Decoder {

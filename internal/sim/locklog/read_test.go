@@ -28,7 +28,7 @@ func TestReadAcceptsCommonLogFormats(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, text string
-		note       string // a part of the only note
+		note       string // a substring of the only gap reported
 	}{
 		{"plain", a + b, ""},
 		{"from Windows", "\ufeff" + strings.ReplaceAll(a+b, "\n", "\r\n"), ""},

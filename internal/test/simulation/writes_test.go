@@ -32,7 +32,7 @@ func (l *link) maybeIsolateWrite(key string) {
 	s.breakNetwork(l.process, allStores&^only(l.id), netRefuse, pick(r, r.upTo(time.Second), 2*s.initial.maxTTL))
 }
 
-// holdLimit is how long a write waits for a rival.
+// holdLimit is how long a write waits for a competing write.
 const holdLimit = 20 * time.Millisecond
 
 // writeRace is a pair of writes that replace the same value in one store.
@@ -43,7 +43,7 @@ type writeRace struct {
 	winners       atomic.Int32
 }
 
-// heldWrites holds the write that is waiting for a rival in each store.
+// heldWrites holds the write that is waiting for a competing write in each store.
 type heldWrites struct {
 	mu      sync.Mutex
 	waiting [maxStores]*writeRace
@@ -71,7 +71,7 @@ func (l *link) awaitRival(ctx context.Context, key, old, put string) *writeRace 
 	return race
 }
 
-// join returns the race of the store's waiting write if own is its rival. Otherwise own becomes the waiting write.
+// join returns the race of the store's waiting write if own competes with it. Otherwise own becomes the waiting write.
 func (h *heldWrites) join(store int, own *writeRace) (race *writeRace, second bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 // costlyStore is the store that inMixedBubble makes more expensive than the other two.
 const costlyStore = 1
 
-// inMixedBubble is like inBubble for three stores of different costs.
+// inMixedBubble is like testbed.InBubble for three stores of different costs.
 func inMixedBubble(t *testing.T, f func(t *testing.T, b *testbed.Bed)) {
 	testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
 		for i, cost := range []int{0, 2, 1} {

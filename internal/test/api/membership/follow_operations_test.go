@@ -13,6 +13,8 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
+// These tests cover operations that a client makes before it has noticed a new stage.
+
 func TestOperationsSurviveAStageThatTheClientHasNotNoticed(t *testing.T) {
 	type client struct {
 		*quorum.Locker

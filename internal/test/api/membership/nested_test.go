@@ -151,7 +151,7 @@ func TestCompositeNeverRollsBackByItself(t *testing.T) {
 			if !errors.As(err, &refused) || !errors.Is(err, quorum.ErrHeld) || refused.Clean {
 				t.Errorf("a contended set returned %#v, want ErrHeld and not clean", err)
 			}
-			if refused.Label != "a rival" || refused.Left != time.Second {
+			if refused.Label != "a contender" || refused.Left != time.Second {
 				t.Errorf("the reported holder is %q for %v, want the contender for 1s", refused.Label, refused.Left)
 			}
 		})

@@ -38,7 +38,7 @@ func TestWaiterReportsTheHolder(t *testing.T) {
 			testbed.Within(t, "the wait reported by the event", e.Took, at, at+50*time.Millisecond)
 			// The last report is at most one backoff interval old.
 			testbed.Within(t, "the holder's remaining time", e.Left, time.Minute-e.Took, time.Minute-e.Took+time.Second+50*time.Millisecond)
-			if e.Key != "k" || e.Label != "a rival" || !errors.Is(e.Err, quorum.ErrHeld) || len(e.Votes) != 3 {
+			if e.Key != "k" || e.Label != "a contender" || !errors.Is(e.Err, quorum.ErrHeld) || len(e.Votes) != 3 {
 				t.Errorf("event %d is %+v, want the key, the holder, ErrHeld and the votes", i, e)
 			}
 		}

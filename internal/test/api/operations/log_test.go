@@ -40,7 +40,7 @@ func TestWaitIsLogged(t *testing.T) {
 			t.Errorf("%d lines in a minute, want 6 to 10:\n%s", len(lines), strings.Join(lines, "\n"))
 		}
 		first := strings.TrimSuffix(lines[0], " place=1") // one of the 20 knows its queue position
-		wantLines(t, "after 2 s", []string{first}, `level=INFO msg="waiting for a lock that is held" key=k holder="a rival…" waited=2s left=58s`)
+		wantLines(t, "after 2 s", []string{first}, `level=INFO msg="waiting for a lock that is held" key=k holder="a contender…" waited=2s left=58s`)
 		if len(b.EventsOf(quorum.EventWaiting)) < 100 {
 			t.Error("the other observer does not get every event")
 		}

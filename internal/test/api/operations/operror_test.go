@@ -249,7 +249,7 @@ func TestRollbackPreservesStoreErrors(t *testing.T) {
 			outcome quorum.Outcome
 			text    string
 		}{
-			{quorum.OutcomeGranted, ""}, {quorum.OutcomeContended, "held by a rival"}, {quorum.OutcomeUnknown, "connection refused"},
+			{quorum.OutcomeGranted, ""}, {quorum.OutcomeContended, "held by a contender"}, {quorum.OutcomeUnknown, "connection refused"},
 			{quorum.OutcomeUnknown, "timed out"}, {quorum.OutcomeUnknown, "WRONGPASS"},
 		} {
 			v := op.Votes[i]

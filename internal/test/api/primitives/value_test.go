@@ -453,6 +453,9 @@ func TestFailedWriteDoesNotReplaceAValueWrittenAfterResume(t *testing.T) {
 	})
 }
 
+// A holder that reads a value writes it back under a newer version. These tests cover the ways in
+// which a failed read could thereby replace a successful write.
+
 func TestFailedReadDoesNotReplaceAConcurrentWriteOfTheSameLease(t *testing.T) {
 	for range 30 { // a random number orders versions that are otherwise equal
 		testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {

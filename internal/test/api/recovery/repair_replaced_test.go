@@ -13,6 +13,8 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
+// These tests check that a lease ends once another client has held its lock, although it could add missing votes.
+
 // holdAndRelease lets l acquire "k" and release it.
 func holdAndRelease(t *testing.T, l *quorum.Locker) {
 	t.Helper()

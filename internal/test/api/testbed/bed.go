@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// InLossyBubble is like inBubble, with stores that may lose data.
+// InLossyBubble is like InBubble, with stores that may lose data.
 func InLossyBubble(t *testing.T, n int, f func(t *testing.T, b *Bed)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, NewBed(t, n, quorum.Consensus(), memstore.Forgetful())) })
@@ -26,10 +26,10 @@ func InLossyBubble(t *testing.T, n int, f func(t *testing.T, b *Bed)) {
 type Bed struct {
 	T      *testing.T
 	Set    *quorum.CombinedStore
-	Spoil  []*storetest.Spoiled // wraps memory
+	Spoil  []*storetest.Spoiled // wraps Memory
 	Memory []*memstore.Store
 
-	Options []quorum.Option // of every Locker
+	Options []quorum.Option // applied to every Locker
 
 	Mu     sync.Mutex
 	Events []quorum.Event
@@ -60,7 +60,7 @@ func NewBed(t *testing.T, n int, s quorum.Strategy, options ...memstore.Option) 
 	return b
 }
 
-// Locker makes a Locker that is closed at the end of the test.
+// Locker creates a Locker that is closed at the end of the test.
 func (b *Bed) Locker(options ...quorum.Option) *quorum.Locker {
 	b.T.Helper()
 	l, err := quorum.New(b.Set, b.withDefaults(options)...)
@@ -100,7 +100,7 @@ func (b *Bed) EventsOf(kind quorum.EventKind) []quorum.Event {
 	return out
 }
 
-// Settle waits until calls that are in flight have ended.
+// Settle waits until calls that are in flight have completed.
 func (b *Bed) Settle() {
 	synctest.Wait()
 	time.Sleep(500 * time.Millisecond)
@@ -138,7 +138,7 @@ func (b *Bed) CheckEmpty(key string) {
 	}
 }
 
-// Calls returns how many calls of the verbs all stores got together.
+// Calls returns the total number of calls with the given verbs that the stores have received.
 func (b *Bed) Calls(verbs ...storetest.Verb) int {
 	n := 0
 	for _, sp := range b.Spoil {
@@ -147,7 +147,7 @@ func (b *Bed) Calls(verbs ...storetest.Verb) int {
 	return n
 }
 
-// LockerOf makes a Locker for another set of the same stores.
+// LockerOf creates a Locker for another set of the same stores.
 func (b *Bed) LockerOf(set *quorum.CombinedStore, options ...quorum.Option) *quorum.Locker {
 	b.T.Helper()
 	l, err := quorum.New(set, b.withDefaults(options)...)

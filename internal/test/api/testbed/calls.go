@@ -107,7 +107,7 @@ func Healed(b *Bed) *Bed {
 	return b
 }
 
-// ForceAndRelease lets l take "k" by force and release it. It may run on any goroutine.
+// ForceAndRelease forcibly acquires "k" and releases it. It may run on any goroutine.
 func ForceAndRelease(t *testing.T, l *quorum.Locker) {
 	t.Helper()
 	forced, err := l.Force(t.Context(), "k")

@@ -64,7 +64,7 @@ func (b *Bed) UseOnce(l Layout) {
 	_ = locker.Close(b.T.Context())
 }
 
-// Migration is a change of stores from one set to another, with the Lockers of the clients
+// Migration is a membership change from one set to another, with the Lockers of the clients
 // before, during and after it.
 type Migration struct {
 	b                 *Bed
@@ -164,5 +164,5 @@ var (
 	AllSteps    = []quorum.ChangeStage{quorum.ChangeJoining, quorum.ChangeOpened, quorum.ChangeDone}
 )
 
-// Mismatch is the response of a store that belongs to another set.
-var Mismatch = &quorum.RefusedError{Outcome: quorum.OutcomeMismatch, Reason: "it serves another set"}
+// Mismatch is the response of a store with a different quorum configuration.
+var Mismatch = &quorum.RefusedError{Outcome: quorum.OutcomeMismatch, Reason: "quorum configuration mismatch"}

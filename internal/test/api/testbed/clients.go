@@ -21,7 +21,7 @@ func (b *Bed) View() *Bed {
 	return v
 }
 
-// RemoteLocker makes a Locker with connections of its own, and a function that applies faults to them.
+// RemoteLocker returns a Locker with dedicated connections, and a function that injects faults into them.
 func (b *Bed) RemoteLocker(options ...quorum.Option) (*quorum.Locker, func(...storetest.Rule)) {
 	var links []*storetest.Spoiled
 	var members []quorum.Store
@@ -37,12 +37,12 @@ func (b *Bed) RemoteLocker(options ...quorum.Option) (*quorum.Locker, func(...st
 	}
 }
 
-// LockerOn makes a Locker that reaches the stores through a view.
+// LockerOn creates a Locker that reaches the stores through a view.
 func (b *Bed) LockerOn(v *Bed) *quorum.Locker {
 	return b.LockerOf(MustCombine(b.T, quorum.Consensus(), v.Members()...))
 }
 
-// LinkedProcess is a Locker whose stores are 2 ms away.
+// LinkedProcess is a Locker with a round trip of 2 ms to its stores.
 type LinkedProcess struct {
 	*quorum.Locker
 	Links []*storetest.Spoiled

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// Within checks how long something took.
+// Within fails the test unless the duration got is between low and high.
 func Within(t *testing.T, what string, got, low, high time.Duration) {
 	t.Helper()
 	if got < low || got > high {
@@ -16,8 +16,7 @@ func Within(t *testing.T, what string, got, low, high time.Duration) {
 	}
 }
 
-// JumpingClock is a clock that can jump ahead of the timers, as it does when the machine has
-// slept.
+// JumpingClock is a clock that can jump ahead of the timers, as it does after a system suspend.
 type JumpingClock struct {
 	Start time.Time
 	ahead atomic.Int64

@@ -18,15 +18,14 @@ func OnVerb(v storetest.Verb, f storetest.Fault) storetest.Rule {
 // ErrDown is an error of a store's client library.
 var ErrDown = errors.New("dial tcp 10.0.0.7:6379: connect: connection refused")
 
-// AddLatency makes every call take a millisecond each way.
+// AddLatency delays every acquisition, renewal and release by 2 ms.
 func (b *Bed) AddLatency() {
 	for _, sp := range b.Spoil {
 		sp.Set(storetest.On(storetest.Verbs(storetest.VerbAcquire, storetest.VerbExtend, storetest.VerbRelease), storetest.Latency(2*time.Millisecond)))
 	}
 }
 
-// These tests cover operations that a client makes before it has noticed a new stage.
-
+// AllowHandovers makes the stores appear reachable from other processes, so that leases can be marshaled.
 func (b *Bed) AllowHandovers() {
 	for _, s := range b.Spoil {
 		s.Pretend(func(l *quorum.Limits) { l.Reach = quorum.ReachCluster })
@@ -74,7 +73,7 @@ func RespondsAfter(d time.Duration) storetest.Rule {
 	return storetest.Always(storetest.Latency(d/2), storetest.LateReply(d/2))
 }
 
-// Disconnect makes the given stores refuse every request.
+// Disconnect makes the given stores refuse every connection.
 func (b *Bed) Disconnect(stores ...int) {
 	b.Inject(storetest.Always(storetest.Fail(quorum.Undelivered(storetest.ErrSpoiled))), stores...)
 }
@@ -104,9 +103,7 @@ func (b *Bed) RestartAndWait(stores ...int) {
 	time.Sleep(time.Minute + time.Second)
 }
 
-// These tests check that a lease ends once another client has held its lock, although it could add missing votes.
-
-// EndVote removes the vote for which b was first asked from store i, as an early expiry or a manual deletion does.
+// EndVote removes the vote of the first acquisition that store i received, like an early expiry or a manual deletion.
 func (b *Bed) EndVote(i int) {
 	b.T.Helper()
 	if err := b.Memory[i].Release(b.T.Context(), b.Spoil[i].Log(storetest.Verbs(storetest.VerbAcquire))[0].Request); err != nil {
@@ -150,7 +147,7 @@ func (b *Bed) HoldAsContender(key string, ttl time.Duration, stores ...int) {
 	b.T.Helper()
 	for _, i := range stores {
 		r := b.Request(key)
-		r.TTL, r.Owner.ID[0], r.Label = ttl, byte(100+i), "a rival"
+		r.TTL, r.Owner.ID[0], r.Label = ttl, byte(100+i), "a contender"
 		if _, err := b.Memory[i].Acquire(context.Background(), r); err != nil {
 			b.T.Fatalf("the contender did not get %q in store %d: %v", key, i, err)
 		}

@@ -48,7 +48,7 @@ func (s *AsyncStore) Release(ctx context.Context, r quorum.Request) error {
 	return s.Store.Release(ctx, r)
 }
 
-// UserStrategy is a strategy that a user wrote.
+// UserStrategy is a custom strategy.
 type UserStrategy struct {
 	Text string
 	Rule func(v quorum.Votes, n int) bool
@@ -58,7 +58,7 @@ func (r UserStrategy) String() string { return r.Text }
 
 func (r UserStrategy) Met(v quorum.Votes, n int) bool { return r.Rule(v, n) }
 
-// Alias is a second client of the same server, which only the server's responses reveal.
+// Alias is a store's server under a second name. Only the server's responses show that it is a duplicate.
 type Alias struct {
 	*memstore.Store
 	As string
@@ -159,8 +159,7 @@ func NewHeldLeases(t *testing.T, many int) *heldLeases {
 	return c
 }
 
-// Most returns the highest number of calls that a store had in flight since the last call of
-// most.
+// Most returns the highest number of calls that a store had in flight since the previous call of Most.
 func (c *heldLeases) Most() int64 {
 	var most int64
 	for _, s := range c.Stores {
@@ -219,9 +218,6 @@ func (s *FaultyValues) SwapValue(ctx context.Context, r quorum.Request, old, put
 	}
 	return s.Store.SwapValue(ctx, r, old, put)
 }
-
-// A holder that reads a value writes it back under a newer version. These tests cover the ways in
-// which a failed read could thereby replace a successful write.
 
 // FaultyValuesClient returns a Locker for three stores, with faults that affect only that Locker.
 func (b *Bed) FaultyValuesClient() (*quorum.Locker, [3]*FaultyValues) {

@@ -18,7 +18,7 @@ func SaveValue(t *testing.T, l *quorum.Locker, key, text string) {
 	}
 }
 
-// Entry returns what a store keeps for the value of key.
+// Entry returns the stored form of a key's lock value in one store.
 func (b *Bed) Entry(store int, key string) string {
 	b.T.Helper()
 	stored, _, err := b.Memory[store].SwapValue(b.T.Context(), b.Request(key), "", "")
@@ -51,7 +51,7 @@ func RunsTick(t *testing.T, l *quorum.Locker, tick string, options ...quorum.Opt
 
 func CommitHash(i int) string { return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, i))) }
 
-// CommitsInHistory is how many results of commitHash fill a history.
+// CommitsInHistory is how many results of CommitHash fill a history.
 const CommitsInHistory = 63
 
 // RunJobs calls Once for the same tick of n jobs and returns how many of them ran.
