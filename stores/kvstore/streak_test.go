@@ -1,0 +1,84 @@
+package kvstore_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorum"
+)
+
+// A section calls work while it holds a lock or a slot.
+type section func(ctx context.Context, l *quorum.Locker, work func(), options ...quorum.Option) error
+
+var sections = map[string]section{
+	"lock": func(ctx context.Context, l *quorum.Locker, work func(), options ...quorum.Option) error {
+		return l.Do(ctx, "k", func(context.Context, *quorum.Lease) error { work(); return nil }, options...)
+	},
+	"slot": func(ctx context.Context, l *quorum.Locker, work func(), options ...quorum.Option) error {
+		slot, err := acquireSlot(ctx, l, 1, options...)
+		if err != nil {
+			return err
+		}
+		work()
+		return slot.Release(ctx)
+	},
+}
+
+// The busy client writes the lock several times during each round trip of the waiter, and never stops.
+func TestClientThatLocksInALoopDoesNotStarveAWaiter(t *testing.T) {
+	for name, do := range sections {
+		for _, c := range []struct {
+			goroutines int
+			roundTrip  time.Duration // of the waiter
+		}{{1, 15 * ms}, {2, 15 * ms}} {
+			synctest.Test(t, func(t *testing.T) {
+				server := initialized(t)
+				busy, waiter := remoteClients(t, server, 1, 4*ms, true)[0], remoteClients(t, server, 1, c.roundTrip, true)[0]
+				ctx, cancel := context.WithCancel(t.Context())
+				var loops sync.WaitGroup
+				defer loops.Wait()
+				defer cancel()
+				for range c.goroutines {
+					loops.Go(func() {
+						for ctx.Err() == nil {
+							if err := do(ctx, busy, func() { time.Sleep(ms) }); err != nil && !errors.Is(err, context.Canceled) {
+								t.Error(err)
+							}
+						}
+					})
+				}
+				time.Sleep(100 * ms)
+				began := time.Now()
+				if err := do(ctx, waiter, func() {}, quorum.Wait(time.Minute)); err != nil {
+					t.Errorf("%s, %+v: the waiter starved: %v", name, c, err)
+				}
+				t.Logf("%s, %+v: the waiter was served after %v", name, c, time.Since(began))
+			})
+		}
+	}
+}
+
+// With several goroutines, releases continue during a gap. They must not make it recur.
+func TestGapsCostALoopLittleTime(t *testing.T) {
+	const roundTrip, hold, length = 2 * ms, 20 * ms, 10 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		l, end := remoteClients(t, initialized(t), 1, roundTrip, true)[0], time.Now().Add(length)
+		var grants atomic.Int64
+		together(t, 3, func(int) error {
+			for time.Now().Before(end) {
+				if err := sections["lock"](t.Context(), l, func() { time.Sleep(hold); grants.Add(1) }); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if most := int64(length / (hold + 2*roundTrip)); grants.Load() < most*3/4 {
+			t.Errorf("the lock was granted %d times, of %d that are possible", grants.Load(), most)
+		}
+	})
+}
