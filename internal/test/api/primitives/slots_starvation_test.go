@@ -76,3 +76,15 @@ func TestNoCallStarvesInABacklog(t *testing.T) {
 		})
 	}
 }
+
+// Only one slot ever becomes free, so a call that waits at a random slot usually fails, and is parked behind a newer one.
+func TestCallThatIsParkedRepeatedlyStillWaitsInOrder(t *testing.T) {
+	const n, processes, callers, hold, length = 16, 6, 2, 5 * time.Millisecond, 15 * time.Second
+	inFleet(t, func(t *testing.T, f *fleet) {
+		f.servers = f.servers[:1]
+		f.fill(n - 1)
+		if _, longest := f.keepBacklog(n, processes, callers, hold, length); longest > length/4 {
+			t.Errorf("a call waited %v", longest)
+		}
+	})
+}
