@@ -146,12 +146,7 @@ func (w *sweeper) sweepPage(ctx context.Context, size int64) (next int64, ok boo
 // processes that exit after one lock would add keys and never delete any.
 func (s *Store) awaitSweeps(ctx context.Context, grace time.Duration) {
 	for _, w := range [...]*sweeper{s.counterSweeper, s.valueSweeper} {
-		select {
-		case <-w.firstPage:
-			continue
-		default:
-		}
-		if w.started.Load() {
+		if !delay.IsClosed(w.firstPage) && w.started.Load() {
 			select {
 			case <-w.firstPage:
 			case <-ctx.Done():

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
@@ -123,8 +124,8 @@ func (l *lingering) onTurn(digest string) {
 
 // waitUntilPushIsDue waits until the store must end a request's BLPOP itself. It returns false if the server has
 // responded first.
-func (l *lingering) waitUntilPushIsDue(ctx context.Context, delay time.Duration, turn, responded <-chan struct{}) bool {
-	timer := time.NewTimer(delay)
+func (l *lingering) waitUntilPushIsDue(ctx context.Context, after time.Duration, turn, responded <-chan struct{}) bool {
+	timer := time.NewTimer(after)
 	defer timer.Stop()
 	for {
 		select {
@@ -137,12 +138,7 @@ func (l *lingering) waitUntilPushIsDue(ctx context.Context, delay time.Duration,
 		case <-ctx.Done():
 		case <-l.closing:
 		}
-		select {
-		case <-responded:
-			return false
-		default:
-			return true
-		}
+		return !delay.IsClosed(responded)
 	}
 }
 

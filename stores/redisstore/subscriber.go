@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // This file receives the messages that tell waiters when to try again, so that they need not poll. For example, a
@@ -235,10 +236,7 @@ func (s *subscriber) run(ctx context.Context, client redis.UniversalClient, stop
 			s.fail(why)
 			return
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
-		}
+		delay.Sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Caller identifies one call that requests many keys at once and needs any one of them. A waiter for a semaphore with
@@ -38,14 +40,7 @@ var ErrSurplus = errors.New("the caller no longer needs the lock")
 func (o Origin) IsAbandoned() bool { return o.Abandoned != nil && o.Abandoned.Load() }
 
 // IsKnownToWait reports whether the caller still waits for the key, and will signal when it stops.
-func (o Origin) IsKnownToWait() bool {
-	select {
-	case <-o.WaitEnded:
-		return false
-	default:
-		return o.WaitEnded != nil
-	}
-}
+func (o Origin) IsKnownToWait() bool { return o.WaitEnded != nil && !delay.IsClosed(o.WaitEnded) }
 
 // Overdue returns the age at which a request may be waiting for a locked row or a dead connection. Its
 // caller's other requests then share a second connection.

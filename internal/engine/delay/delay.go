@@ -22,11 +22,19 @@ func UntilClosed(ctx context.Context, c <-chan struct{}) error {
 	case <-c:
 	case <-ctx.Done():
 	}
+	if IsClosed(c) {
+		return nil
+	}
+	return ctx.Err()
+}
+
+// IsClosed reports, without waiting, whether c is closed. Nothing may be sent on c.
+func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
-		return nil
+		return true
 	default:
-		return ctx.Err()
+		return false
 	}
 }
 

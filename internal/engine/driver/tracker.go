@@ -3,6 +3,8 @@ package driver
 import (
 	"slices"
 	"sync"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Tracker is the set of leases that are held or still sending requests, so that a shutdown can find them and wait for
@@ -127,9 +129,7 @@ func (t *Tracker[T]) checkDrained() {
 }
 
 func closeOnce(c chan struct{}) {
-	select {
-	case <-c:
-	default:
+	if !delay.IsClosed(c) {
 		close(c)
 	}
 }
