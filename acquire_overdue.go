@@ -43,8 +43,7 @@ func (l *Lease) overdueCountdowns(n core.Notice, f *failure) countdowns {
 func (l *Lease) withLatestRejections(votes []Vote) []Vote {
 	votes = slices.Clone(votes)
 	for i, v := range votes {
-		var refused *RefusedError
-		if errors.Is(v.Err, fanout.ErrPending) && errors.As(l.d.Last(i).Err, &refused) {
+		if refused, ok := errors.AsType[*RefusedError](l.d.Last(i).Err); ok && errors.Is(v.Err, fanout.ErrPending) {
 			votes[i] = Vote{Store: v.Store, Outcome: refused.Outcome, Err: refused, Votes: refused.Votes}
 		}
 	}

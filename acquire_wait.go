@@ -173,8 +173,7 @@ func (l *Lease) queuePosition() (position int) {
 		return 0
 	}
 	for i := range l.backend().set.members {
-		refused := (*RefusedError)(nil)
-		if errors.As(l.d.Last(i).Err, &refused) && refused.Ticket > 0 {
+		if refused, ok := errors.AsType[*RefusedError](l.d.Last(i).Err); ok && refused.Ticket > 0 {
 			position = max(position, refused.Rank+1)
 		}
 	}

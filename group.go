@@ -40,9 +40,7 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string, options ...Optio
 	if err := b.require(ctx); err != nil {
 		return nil, b.opError("acquire all", "", err)
 	}
-	sorted := slices.Clone(keys)
-	slices.Sort(sorted)
-	sorted = slices.Compact(sorted)
+	sorted := slices.Compact(slices.Sorted(slices.Values(keys)))
 	if len(sorted) == 0 {
 		return nil, b.opError("acquire all", "", fmt.Errorf("%w: no keys", ErrInvalidKey))
 	}

@@ -79,11 +79,8 @@ func CompleteTick(ctx context.Context, locks *quorum.Locker, key string, at, unt
 
 // isLostToFault reports whether a lease ended for a reason that nobody intended, unlike Force or MaxHold.
 func isLostToFault(err error) bool {
-	var lost *quorum.LostError
-	if !errors.As(err, &lost) {
-		return false
-	}
-	return lost.Reason == quorum.LostExpired || lost.Reason == quorum.LostQuorum || lost.Reason == quorum.LostTakenOver
+	lost, ok := errors.AsType[*quorum.LostError](err)
+	return ok && (lost.Reason == quorum.LostExpired || lost.Reason == quorum.LostQuorum || lost.Reason == quorum.LostTakenOver)
 }
 
 func tickName(at time.Time) string { return at.UTC().Format(time.RFC3339Nano) }

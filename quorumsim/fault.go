@@ -1,6 +1,7 @@
 package quorumsim
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -72,10 +73,7 @@ func (f Fault) simFault(stores int, duration time.Duration) (sim.Fault, error) {
 	if err != nil {
 		return sim.Fault{}, err
 	}
-	to := f.To
-	if to == 0 {
-		to = duration
-	}
+	to := cmp.Or(f.To, duration)
 	switch {
 	case f.From < 0 || f.From > duration:
 		return sim.Fault{}, fmt.Errorf("%s at %v: must start between 0s and the end of the run, %v", f.Kind, f.From, duration)

@@ -1,6 +1,7 @@
 package quorumsim
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -123,10 +124,7 @@ func (j *checker) violate(e Event, check, format string, args ...any) {
 }
 
 func (j *checker) violated(e Event, leases [2]int, check, format string, args ...any) {
-	v := Violation{Check: check, At: e.At, Key: e.Key, Text: fmt.Sprintf(format, args...), Leases: leases}
-	if v.Key == "" {
-		v.Key = e.Resource
-	}
+	v := Violation{Check: check, At: e.At, Key: cmp.Or(e.Key, e.Resource), Text: fmt.Sprintf(format, args...), Leases: leases}
 	j.found = append(j.found, v)
 }
 

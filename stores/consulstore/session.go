@@ -3,6 +3,7 @@ package consulstore
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -249,11 +250,7 @@ func (s *Store) setOwnVote(key string, owner quorum.Owner, v ownVote) {
 	if len(own.all) <= max(own.pruneAt, 64) {
 		return
 	}
-	for id, v := range own.all {
-		if !s.fresh(v.session) {
-			delete(own.all, id)
-		}
-	}
+	maps.DeleteFunc(own.all, func(_ voteID, v ownVote) bool { return !s.fresh(v.session) })
 	own.pruneAt = 2 * len(own.all)
 }
 

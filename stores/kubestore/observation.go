@@ -1,6 +1,7 @@
 package kubestore
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -89,11 +90,7 @@ func (o *observations) of(lease string, now clock.Instant) *observation {
 	of := o.leases[lease]
 	if of == nil {
 		if len(o.leases) >= max(o.pruneAt, 256) {
-			for name, old := range o.leases {
-				if now.Sub(old.used) > 2*old.longest+keepUnused {
-					delete(o.leases, name)
-				}
-			}
+			maps.DeleteFunc(o.leases, func(_ string, old *observation) bool { return now.Sub(old.used) > 2*old.longest+keepUnused })
 			o.pruneAt = 2 * len(o.leases)
 		}
 		if o.leases == nil {

@@ -55,11 +55,8 @@ func (t *trust) note(err error) {
 
 // responded reports whether err is nil or an error response from the server.
 func responded(err error) bool {
-	if err == nil {
-		return true // without allocating reply
-	}
-	var reply redis.Error
-	return errors.As(err, &reply)
+	_, isReply := errors.AsType[redis.Error](err)
+	return err == nil || isReply
 }
 
 func isTimeout(err error) bool {

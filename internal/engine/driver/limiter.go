@@ -30,9 +30,7 @@ func (a Limiter) Enter(ctx context.Context, wait time.Duration, abort <-chan str
 	began := time.Now()
 	var timeout <-chan time.Time
 	if wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		timeout = timer.C
+		timeout = time.After(wait)
 	}
 	select {
 	case a <- struct{}{}: // blocked senders are served in order

@@ -76,11 +76,9 @@ func (u *Operation) settleExpiry(ctx, calls context.Context, group *fanout.Group
 	if onlyRead := u.Register.Seq() == 0; deleted && onlyRead {
 		return // a store that is down would delay every read of the key
 	}
-	timer := time.NewTimer(max(4*took, settleWait))
-	defer timer.Stop()
 	select {
 	case <-done:
-	case <-timer.C:
+	case <-time.After(max(4*took, settleWait)):
 	case <-ctx.Done():
 	}
 }

@@ -75,12 +75,10 @@ func (b *Bus[E]) Flush(ctx context.Context) {
 	}
 	idle := b.idle
 	b.mu.Unlock()
-	timeout := time.NewTimer(flushTimeout)
-	defer timeout.Stop()
 	select {
 	case <-idle:
 	case <-ctx.Done():
-	case <-timeout.C:
+	case <-time.After(flushTimeout):
 	}
 }
 

@@ -287,11 +287,9 @@ func (r *Registry) Close(ctx context.Context, limit time.Duration) {
 		close(r.idle)
 	}
 	r.mu.Unlock()
-	timeout := time.NewTimer(limit)
-	defer timeout.Stop()
 	select {
 	case <-r.idle:
-	case <-timeout.C:
+	case <-time.After(limit):
 	case <-ctx.Done():
 	}
 }

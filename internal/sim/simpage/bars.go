@@ -84,12 +84,7 @@ func endAll(bars []bar, at time.Duration) {
 
 // affectsClient reports whether a fault affects client c.
 func affectsClient(f *sim.Fault, c int) bool {
-	for _, i := range f.Clients {
-		if i == c {
-			return true
-		}
-	}
-	return f.Clients == nil
+	return f.Clients == nil || slices.Contains(f.Clients, c)
 }
 
 // conflicts returns the periods with conflicting holders, sorted by key and time.

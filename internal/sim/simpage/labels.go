@@ -1,5 +1,7 @@
 package simpage
 
+import "slices"
+
 // span is a part of a row, from left to right.
 type span struct{ from, to float64 }
 
@@ -24,12 +26,7 @@ func (s *rowPacker) put(limit int, places ...span) (row, place int) {
 }
 
 func free(row []span, at span) bool {
-	for _, o := range row {
-		if at.from < o.to && o.from < at.to {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(row, func(o span) bool { return at.from < o.to && o.from < at.to })
 }
 
 // label is a text in the diagram. Its x is the left end of its baseline.
