@@ -76,14 +76,7 @@ func (s *Store) inspect(ctx context.Context, r *quorum.Request) (quorum.State, e
 		if left[i] <= 0 {
 			continue // expired, and not yet deleted
 		}
-		state.Holders = append(state.Holders, quorum.Holder{
-			Owner: quorum.Owner{ID: quorum.OwnerID(v.Owner.ID)}.Digest(),
-			Label: v.Label,
-			Mode:  quorum.Mode(v.Mode),
-			Token: v.Token,
-			Since: time.UnixMicro(int64(v.Since)),
-			Left:  left[i],
-		})
+		state.Holders = append(state.Holders, modelstore.Holder(v, left[i]))
 	}
 	return state, nil
 }

@@ -58,11 +58,7 @@ func (s *Store) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerpr
 	if err != nil {
 		return nil, s.member.Wrap(request.ReadSets, "", err)
 	}
-	sets := make([]quorum.Fingerprint, p.response.Sets.Len())
-	for i := range sets {
-		sets[i] = quorum.Fingerprint(p.response.Sets.All()[i])
-	}
-	return sets, nil
+	return modelstore.Served(p.response.Sets), nil
 }
 
 // Serve implements [quorum.Membership].
@@ -73,19 +69,11 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 	}
 	r.Key = ""
 	req := modelstore.Request(core.Serve, &r)
-	req.Serve = &core.ServeRequest{From: setsOf(from), To: setsOf(to)}
+	req.Serve = &core.ServeRequest{From: modelstore.SetsOf(from), To: modelstore.SetsOf(to)}
 	if _, err := s.run(ctx, req); err != nil {
 		return s.member.Wrap(request.Serve, "", err)
 	}
 	return nil
-}
-
-func setsOf(prints []quorum.Fingerprint) core.Fingerprints {
-	raw := make([]uint64, len(prints))
-	for i, p := range prints {
-		raw[i] = uint64(p)
-	}
-	return core.FingerprintsOf(raw...)
 }
 
 // quarantineLeft replaces the model's upper bound for the remaining quarantine with the TTL of the

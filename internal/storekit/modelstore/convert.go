@@ -2,9 +2,11 @@ package modelstore
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/protocol/core"
+	"github.com/quorumlock/quorum/internal/protocol/model"
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
@@ -70,6 +72,36 @@ func Grant(a *core.Response, server string) quorum.Grant {
 		Server:   server,
 		Ticket:   a.Ticket,
 	}
+}
+
+// Holder converts a vote of the model. left is the time until it expires.
+func Holder(v model.Vote, left time.Duration) quorum.Holder {
+	return quorum.Holder{
+		Owner: quorum.Owner{ID: quorum.OwnerID(v.Owner.ID)}.Digest(),
+		Label: v.Label,
+		Mode:  quorum.Mode(v.Mode),
+		Token: v.Token,
+		Since: time.UnixMicro(int64(v.Since)),
+		Left:  left,
+	}
+}
+
+// SetsOf converts at most two fingerprints for the model.
+func SetsOf(fingerprints []quorum.Fingerprint) core.Fingerprints {
+	var raw [2]uint64
+	for i, p := range fingerprints {
+		raw[i] = uint64(p)
+	}
+	return core.FingerprintsOf(raw[:len(fingerprints)]...)
+}
+
+// Served is the inverse of SetsOf.
+func Served(sets core.Fingerprints) []quorum.Fingerprint {
+	out := make([]quorum.Fingerprint, sets.Len())
+	for i := range out {
+		out[i] = quorum.Fingerprint(sets.All()[i])
+	}
+	return out
 }
 
 // Refusal converts a model response to an error, which is nil if the request was granted.

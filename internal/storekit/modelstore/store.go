@@ -95,10 +95,7 @@ func (s *Store) vote(ctx context.Context, verb core.Verb, r quorum.Request) (quo
 	if err := s.check(request.Verb(verb.String()), &r); err != nil {
 		return quorum.Grant{}, err
 	}
-	a, err := s.apply(ctx, Request(verb, &r))
-	if err == nil {
-		err = s.rejection(a)
-	}
+	a, err := s.execute(ctx, Request(verb, &r))
 	if err != nil {
 		return quorum.Grant{}, err
 	}
@@ -110,20 +107,14 @@ func (s *Store) Release(ctx context.Context, r quorum.Request) error {
 	if err := s.check(request.Release, &r); err != nil {
 		return err
 	}
-	a, err := s.apply(ctx, Request(core.Release, &r))
-	if err != nil {
-		return err
-	}
-	return s.rejection(a)
+	_, err := s.execute(ctx, Request(core.Release, &r))
+	return err
 }
 
 // ReadStep implements [quorum.HighWater]. It begins a quarantine if one is needed.
 func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
 	r.Key = ""
-	a, err := s.apply(ctx, Request(core.ReadStep, &r))
-	if err == nil {
-		err = s.rejection(a)
-	}
+	a, err := s.execute(ctx, Request(core.ReadStep, &r))
 	if err != nil {
 		return quorum.Step{}, err
 	}
@@ -145,11 +136,8 @@ func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) err
 	r.Key = ""
 	req := Request(core.Raise, &r)
 	req.Raise = core.RaiseRequest(o)
-	a, err := s.apply(ctx, req)
-	if err != nil {
-		return err
-	}
-	return s.rejection(a)
+	_, err := s.execute(ctx, req)
+	return err
 }
 
 // Inspect implements [quorum.Inspector].
@@ -172,14 +160,7 @@ func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, er
 		state.Quarantine = rec.Standing != model.Voting
 		state.Unused = rec.Standing == model.Unused || rec.Unused()
 		for _, v := range name.Live(rec, r.MaxTTL, now) {
-			state.Holders = append(state.Holders, quorum.Holder{
-				Owner: quorum.Owner{ID: quorum.OwnerID(v.Owner.ID)}.Digest(),
-				Label: v.Label,
-				Mode:  quorum.Mode(v.Mode),
-				Token: v.Token,
-				Since: time.UnixMicro(int64(v.Since)),
-				Left:  v.Until.Sub(now),
-			})
+			state.Holders = append(state.Holders, Holder(v, v.Until.Sub(now)))
 		}
 		state.Counter = name.Counter
 		AddWaiting(&state, name)
@@ -214,6 +195,15 @@ type exchange struct {
 	req      core.Request
 	response core.Response
 	wakes    []core.Wake
+}
+
+// execute applies a request, and returns an error unless it was granted.
+func (s *Store) execute(ctx context.Context, req core.Request) (core.Response, error) {
+	a, err := s.apply(ctx, req)
+	if err == nil {
+		err = s.rejection(a)
+	}
+	return a, err
 }
 
 func (s *Store) apply(ctx context.Context, req core.Request) (core.Response, error) {
@@ -283,18 +273,11 @@ func (s *Store) bound(ctx context.Context, limit time.Duration) (context.Context
 // Serves implements [quorum.Membership].
 func (s *Store) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerprint, error) {
 	r.Key = ""
-	a, err := s.apply(ctx, Request(core.ReadSets, &r))
-	if err == nil {
-		err = s.rejection(a)
-	}
+	a, err := s.execute(ctx, Request(core.ReadSets, &r))
 	if err != nil {
 		return nil, err
 	}
-	out := make([]quorum.Fingerprint, a.Sets.Len())
-	for i := range out {
-		out[i] = quorum.Fingerprint(a.Sets.All()[i])
-	}
-	return out, nil
+	return Served(a.Sets), nil
 }
 
 // Serve implements [quorum.Membership].
@@ -305,18 +288,7 @@ func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.F
 		return s.rejected(fmt.Errorf("%w: cannot switch to %d quorum configurations from %d: a store must have one or two",
 			quorum.ErrInvalidOption, len(to), len(from)))
 	}
-	req.Serve = &core.ServeRequest{From: sets(from), To: sets(to)}
-	a, err := s.apply(ctx, req)
-	if err != nil {
-		return err
-	}
-	return s.rejection(a)
-}
-
-func sets(fingerprints []quorum.Fingerprint) core.Fingerprints {
-	var raw [2]uint64
-	for i, p := range fingerprints {
-		raw[i] = uint64(p)
-	}
-	return core.FingerprintsOf(raw[:len(fingerprints)]...)
+	req.Serve = &core.ServeRequest{From: SetsOf(from), To: SetsOf(to)}
+	_, err := s.execute(ctx, req)
+	return err
 }
