@@ -1,7 +1,6 @@
 package consulstore
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -10,9 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
-
-	"github.com/quorumlock/quorum/internal/storekit/httpconn"
-	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // A throttled request had no effect and can be repeated, whereas after other failures the outcome is unknown. For
@@ -84,14 +80,4 @@ func parseRetryAfter(header string) time.Duration {
 		return max(time.Until(at), 0)
 	}
 	return 0
-}
-
-// admit delays the call while the server has asked for a pause.
-func (c *call) admit(ctx context.Context) error {
-	ctx, cancel := c.Bound(ctx)
-	defer cancel()
-	if c.Verb == request.Extend || c.Verb == request.Release {
-		return c.throttle.Admit(ctx, httpconn.HolderPause(c.Request.TTL))
-	}
-	return c.throttle.Admit(ctx, httpconn.MaxPause)
 }

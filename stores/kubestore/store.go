@@ -141,7 +141,7 @@ func (s *Store) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, er
 
 // Extend implements [quorum.Store].
 func (s *Store) Extend(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	return s.decider(ctx, request.Extend, &r).Extend(ctx, r)
+	return s.newCall(request.Extend, &r).decider(ctx).Extend(ctx, r)
 }
 
 // Release implements [quorum.Store].
@@ -149,47 +149,43 @@ func (s *Store) Release(ctx context.Context, r quorum.Request) error {
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
 	defer s.quarantineIfRestored(ctx, r)
-	return s.decider(ctx, request.Release, &r).Release(ctx, r)
+	return s.newCall(request.Release, &r).decider(ctx).Release(ctx, r)
 }
 
 // Inspect implements [quorum.Inspector]. A holder's Left counts from when this client first saw
 // the vote. Since is measured by the holder's clock.
 func (s *Store) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
-	return s.decider(ctx, request.Inspect, &r).Inspect(ctx, r)
+	return s.newCall(request.Inspect, &r).decider(ctx).Inspect(ctx, r)
 }
 
 // ReadStep implements [quorum.HighWater]. A client can end a quarantine once it has observed it
 // for MaxTTL.
 func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, error) {
-	return s.decider(ctx, request.ReadStep, &r).ReadStep(ctx, r)
+	return s.newCall(request.ReadStep, &r).decider(ctx).ReadStep(ctx, r)
 }
 
 // Raise implements [quorum.HighWater].
 func (s *Store) Raise(ctx context.Context, r quorum.Request, o quorum.Raise) error {
-	return s.decider(ctx, request.Raise, &r).Raise(ctx, r, o)
+	return s.newCall(request.Raise, &r).decider(ctx).Raise(ctx, r, o)
 }
 
 // Serves implements [quorum.Membership].
 func (s *Store) Serves(ctx context.Context, r quorum.Request) ([]quorum.Fingerprint, error) {
-	return s.decider(ctx, request.ReadSets, &r).Serves(ctx, r)
+	return s.newCall(request.ReadSets, &r).decider(ctx).Serves(ctx, r)
 }
 
 // Serve implements [quorum.Membership].
 func (s *Store) Serve(ctx context.Context, r quorum.Request, from, to []quorum.Fingerprint) error {
-	return s.decider(ctx, request.Serve, &r).Serve(ctx, r, from, to)
-}
-
-// decider returns the model store that executes one call.
-func (s *Store) decider(ctx context.Context, v request.Verb, r *quorum.Request) *modelstore.Store {
-	return s.newCall(v, r).decider(ctx)
+	return s.newCall(request.Serve, &r).decider(ctx).Serve(ctx, r, from, to)
 }
 
 func (s *Store) newCall(v request.Verb, r *quorum.Request) *call {
 	return &call{Store: s, Call: s.remote.Begin(v, r)}
 }
 
+// decider returns the model store that executes the call.
 func (c *call) decider(ctx context.Context) *modelstore.Store {
-	if err := c.admit(ctx); err != nil {
+	if err := c.throttle.AdmitCall(ctx, &c.Call); err != nil {
 		return c.Reject(err)
 	}
 	return c.Decider(ctx, c)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/storekit/modelstore"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // A client that retries a throttled request immediately adds to the server's overload. For example, after status 429
@@ -76,6 +78,16 @@ func (t *Throttle) Admit(ctx context.Context, longest time.Duration) error {
 		return cause
 	}
 	return nil
+}
+
+// AdmitCall is like Admit with the deadline of c and the longest pause that its request accepts.
+func (t *Throttle) AdmitCall(ctx context.Context, c *modelstore.Call) error {
+	ctx, cancel := c.Bound(ctx)
+	defer cancel()
+	if c.Verb == request.Extend || c.Verb == request.Release {
+		return t.Admit(ctx, HolderPause(c.Request.TTL))
+	}
+	return t.Admit(ctx, MaxPause)
 }
 
 // HolderPause returns the longest pause for the renewal or release of a vote with this TTL. A holder

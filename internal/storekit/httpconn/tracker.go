@@ -43,7 +43,7 @@ type Tracker struct {
 	draining sync.Mutex // held during Drain, so that no request overtakes it
 
 	mu           sync.Mutex
-	pending      map[*request]bool // sent, with a deadline and no response yet
+	pending      map[*tracedRequest]bool // sent, with a deadline and no response yet
 	lastResponse time.Time
 	staleBefore  time.Time // HTTP/1 connections that were idle at this time are not reused
 	shared       sharedConn
@@ -51,8 +51,8 @@ type Tracker struct {
 	abandoned    chan struct{} // see Abandoned; nil until it is needed
 }
 
-// request is a traced request. Tracker.mu guards its fields.
-type request struct {
+// tracedRequest is a request from Trace. Tracker.mu guards its fields.
+type tracedRequest struct {
 	conn           net.Conn
 	sent, deadline time.Time
 	pooled         bool // conn is an HTTP/1 connection that was idle and is not known to be stale
@@ -63,7 +63,7 @@ type request struct {
 // own and the idle ones.
 func (c *Tracker) Trace(ctx context.Context) context.Context {
 	c.drainIfDue()
-	r := &request{}
+	r := &tracedRequest{}
 	r.deadline, _ = ctx.Deadline()
 	stop := context.AfterFunc(ctx, func() { // ends without blocking
 		c.mu.Lock()
@@ -91,13 +91,13 @@ func (c *Tracker) Trace(ctx context.Context) context.Context {
 }
 
 // assign records the connection of a request, and reports whether it is an HTTP/1 connection that must not be used.
-func (c *Tracker) assign(ctx context.Context, r *request, info httptrace.GotConnInfo) (stale bool) {
+func (c *Tracker) assign(ctx context.Context, r *tracedRequest, info httptrace.GotConnInfo) (stale bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.conn, r.sent, r.pooled = info.Conn, time.Now(), false
 	c.expire(r.sent) // a retry may get here before the end of an earlier context has been handled
 	if c.pending == nil {
-		c.pending = map[*request]bool{}
+		c.pending = map[*tracedRequest]bool{}
 	}
 	if r.deadline.After(r.sent) && ctx.Err() == nil {
 		c.pending[r] = true
