@@ -94,14 +94,19 @@ func (f *file) View(ctx context.Context, key string, decide decision) error {
 	return nil
 }
 
-// read reads the record and a key. It needs no transaction, since it is one statement.
-func (f *file) read(ctx context.Context, key string) (s *state, err error) {
+// query calls read with a connection, outside a transaction; see [connection.read].
+func (f *file) query(ctx context.Context, read func(*connection) error) error {
 	c, err := f.connect(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer c.close()
-	err = c.read(ctx, func() error {
+	return c.read(ctx, func() error { return read(c) })
+}
+
+// read reads the record and a key. It needs no transaction, since it is one statement.
+func (f *file) read(ctx context.Context, key string) (s *state, err error) {
+	err = f.query(ctx, func(c *connection) error {
 		s, err = f.load(c, key)
 		return err
 	})

@@ -27,12 +27,7 @@ func (f *file) list(ctx context.Context, from string) (page quorum.Page, err err
 	if err != nil {
 		return page, err
 	}
-	c, err := f.connect(ctx)
-	if err != nil {
-		return page, err
-	}
-	defer c.close()
-	err = c.read(ctx, func() error {
+	err = f.query(ctx, func(c *connection) error {
 		page = quorum.Page{}
 		rows, err := c.conn.QueryContext(c.ctx,
 			"SELECT l.name, "+columns+" FROM main.quorum_lock l WHERE l.name > ?1 ORDER BY l.name LIMIT ?2", from, listedRows)
@@ -69,12 +64,7 @@ var _ quorum.CounterScanner = (*Store)(nil)
 func (s *Store) HighestCounter(ctx context.Context, r quorum.Request) (highest int64, err error) {
 	ctx, cancel := request.Bound(ctx, r.Limit)
 	defer cancel()
-	c, err := s.file.connect(ctx)
-	if err != nil {
-		return 0, s.file.wrap(err)
-	}
-	defer c.close()
-	err = c.read(ctx, func() error {
+	err = s.file.query(ctx, func(c *connection) error {
 		return c.conn.QueryRowContext(c.ctx, "SELECT coalesce(max(counter), 0) FROM main.quorum_lock").Scan(&highest)
 	})
 	if err != nil {
