@@ -33,3 +33,21 @@ func usesSentinel(c *redis.ClusterClient) bool {
 	slots := c.Options().ClusterSlots
 	return slots != nil && strings.Contains(runtime.FuncForPC(reflect.ValueOf(slots).Pointer()).Name(), ".NewFailoverClusterClient.")
 }
+
+// forEachNode calls f with client or, if that is for a Cluster, with the client of each node that it creates later.
+func forEachNode(client redis.UniversalClient, f func(redis.UniversalClient)) {
+	if cluster, ok := client.(*redis.ClusterClient); ok {
+		cluster.OnNewNode(func(node *redis.Client) { f(node) })
+		return
+	}
+	f(client)
+}
+
+// commandHook has the other methods of a [redis.Hook] that intercepts only single commands.
+type commandHook struct{}
+
+func (commandHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}

@@ -62,9 +62,6 @@ func passwordFor(user, password string) string {
 	return password
 }
 
-// primaryAddr is the address that go-redis gives the client for the primary of a Sentinel deployment.
-const primaryAddr = "FailoverClient"
-
 // sentinelHook returns the OnConnect hook of a Sentinel deployment. go-redis has no credentials
 // provider for the Sentinels, and calls this hook for the primary as well. The hook also sets the
 // client name, which go-redis would send before the authentication.
@@ -72,7 +69,7 @@ func (l login) sentinelHook(clientName string) func(context.Context, *redis.Conn
 	return func(ctx context.Context, conn *redis.Conn) error {
 		query := l.source.DSN().Query()
 		user, password := query.Get("sentinel_username"), query.Get("sentinel_password")
-		if user+password != "" && !strings.Contains(conn.String(), "<"+primaryAddr+" ") {
+		if user+password != "" && !strings.Contains(conn.String(), "<"+failoverClientAddr+" ") {
 			// A Sentinel that does not require a password yet rejects AUTH without a user.
 			if err := conn.AuthACL(ctx, cmp.Or(user, "default"), passwordFor(user, password)).Err(); err != nil {
 				return err
@@ -99,21 +96,9 @@ func (l login) dialer(timeout time.Duration, settings *tls.Config) dialer {
 
 // loginHook applies a [credentials.Pause] to the handshakes with one server. go-redis logs in with HELLO, and
 // tries AUTH if the server rejects that for any reason.
-type loginHook struct{ pause credentials.Pause }
-
-// pauseRejectedLogins adds a loginHook to a client that the store owns. Each node of a Cluster has its own users.
-func pauseRejectedLogins(client redis.UniversalClient) {
-	if cluster, ok := client.(*redis.ClusterClient); ok {
-		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(new(loginHook)) })
-		return
-	}
-	client.AddHook(new(loginHook))
-}
-
-func (*loginHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (*loginHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
+type loginHook struct {
+	commandHook
+	pause credentials.Pause
 }
 
 func (h *loginHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {

@@ -143,12 +143,9 @@ type seedInterceptor func(seed *seedHook, cmd redis.Cmder) (redis.Cmder, error)
 type seedInterceptorKey struct{}
 
 // seedHook passes a node's queries for the slot map to the seedInterceptor of their context, if any.
-type seedHook struct{ node *redis.Client }
-
-func (*seedHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (*seedHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
+type seedHook struct {
+	commandHook
+	node *redis.Client
 }
 
 func (h *seedHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {

@@ -17,22 +17,7 @@ var errConnectionLimit = errors.New("the server has reached its connection limit
 
 // limitHook makes a handshake fail at the server's connection limit. Otherwise go-redis takes the
 // rejection for that of a server without HELLO, and sends the request on the closed connection.
-type limitHook struct{}
-
-// watchConnectionLimit adds a limitHook to a client that the store owns.
-func watchConnectionLimit(client redis.UniversalClient) {
-	if cluster, ok := client.(*redis.ClusterClient); ok {
-		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(limitHook{}) })
-		return
-	}
-	client.AddHook(limitHook{})
-}
-
-func (limitHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (limitHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
+type limitHook struct{ commandHook }
 
 func (limitHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {

@@ -102,8 +102,10 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, malformed(err)
 	}
-	watchConnectionLimit(client)
-	pauseRejectedLogins(client)
+	forEachNode(client, func(node redis.UniversalClient) {
+		node.AddHook(limitHook{})
+		node.AddHook(new(loginHook)) // each node of a Cluster has its own users
+	})
 	s, err := New(name, client, append(options, owning(client))...)
 	if err != nil {
 		_ = client.Close()
