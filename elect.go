@@ -265,12 +265,12 @@ func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (
 	if status.Verdict != VerdictUnknown {
 		return Holder{}, b.opError("inspect", key, ErrNotHeld)
 	}
-	return Holder{}, b.inspectionError(ctx, "inspect", key, status)
+	return Holder{}, b.inspectionError(ctx, key, status)
 }
 
 // inspectionError explains why the responses in status do not settle who holds key.
-func (b *backend) inspectionError(ctx context.Context, op, key string, status *Status) error {
-	e := b.opError(op, key, ErrNoQuorum)
+func (b *backend) inspectionError(ctx context.Context, key string, status *Status) error {
+	e := b.opError("inspect", key, ErrNoQuorum)
 	for _, s := range status.Stores {
 		if s.Err != nil {
 			e.Votes = append(e.Votes, Vote{Store: s.Name, Outcome: OutcomeOf(s.Err), Err: s.Err, Took: s.Took})

@@ -93,7 +93,7 @@ func (sim *Simulation) execute(n *node, m *message) core.Response {
 	sim.emit(e)
 	if len(wakes) > 0 {
 		n.resumeOnTurn(sim, wakes)
-		n.notifyWatchers(sim, d.key(), wakes)
+		n.notifyWatchers(d.key(), wakes)
 	}
 	return a
 }

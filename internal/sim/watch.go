@@ -154,7 +154,7 @@ func (n *node) dropWatches(sim *Simulation) {
 }
 
 // notifyWatchers sends notifications to all watchers of the key.
-func (n *node) notifyWatchers(sim *Simulation, key int, wakes []core.Wake) {
+func (n *node) notifyWatchers(key int, wakes []core.Wake) {
 	for _, s := range n.watches {
 		if s.watcher.key != key {
 			continue

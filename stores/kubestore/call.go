@@ -132,7 +132,7 @@ func (c *call) commit(ctx context.Context, p *plan, key string) (*snapshot, erro
 	case p.after != nil && p.before.lease == nil:
 		return c.create(ctx, key)
 	case p.after != nil:
-		return c.commitLock(ctx, p, key)
+		return c.commitLock(ctx, p)
 	case p.before.cached:
 		return c.read(ctx, key) // never reject a request based on cached state
 	}
@@ -186,7 +186,7 @@ func (c *call) create(ctx context.Context, key string) (*snapshot, error) {
 }
 
 // commitLock writes the key's Lease and then rereads the record.
-func (c *call) commitLock(ctx context.Context, p *plan, key string) (*snapshot, error) {
+func (c *call) commitLock(ctx context.Context, p *plan) (*snapshot, error) {
 	after := p.after
 	lease := leaseOf(p.before.lease.lease, after)
 	before, sent := c.history.Furthest(), c.clock.Now()

@@ -84,7 +84,7 @@ func TestNewConnectionsUseReplacedClientCertificate(t *testing.T) {
 
 func TestNewConnectionsUseReplacedCA(t *testing.T) {
 	old, next := testserver.NewCertificates(t), testserver.NewCertificates(t)
-	files, err := tlsfiles.Open(&url.URL{Scheme: "safe", RawQuery: "ca=" + old.CA}, "safe", "ca")
+	files, err := tlsfiles.Follow(func() *url.URL { return &url.URL{Scheme: "safe", RawQuery: "ca=" + old.CA} }, "safe", "ca")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestRelativePathsIgnoreLaterWorkingDirectory(t *testing.T) {
 		return dir
 	}
 	first := enter(own.CA, own.Client)
-	files, err := tlsfiles.Open(&url.URL{Scheme: "safe", RawQuery: "ca=ca.pem&cert=cert.pem&key=key.pem"}, "safe", "ca")
+	files, err := tlsfiles.Follow(func() *url.URL { return &url.URL{Scheme: "safe", RawQuery: "ca=ca.pem&cert=cert.pem&key=key.pem"} }, "safe", "ca")
 	if err != nil {
 		t.Fatal(err)
 	}

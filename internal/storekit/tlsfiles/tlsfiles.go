@@ -21,22 +21,16 @@ import (
 type Files struct {
 	dsn func() *url.URL // returns the current DSN
 	ca  string          // the name of the parameter
-	dir string          // the working directory at Open, or empty if it is unknown
+	dir string          // the working directory when Follow was called, or empty if it is unknown
 
 	// The last valid contents.
 	roots atomic.Pointer[x509.CertPool]
 	pair  atomic.Pointer[tls.Certificate]
 }
 
-// Open reads the files of a DSN whose scheme is secure. For other schemes it returns nil, and the DSN
-// must not name any files. ca is the name of the parameter whose file replaces the system's root
-// certificates. The parameters cert and key name the client certificate and its private key.
-func Open(dsn *url.URL, secure, ca string) (*Files, error) {
-	initial := *dsn
-	return Follow(func() *url.URL { return &initial }, secure, ca)
-}
-
-// Follow is like [Open] for a DSN whose paths may change.
+// Follow reads the files of a DSN whose scheme is secure, and whose paths may change. For other schemes it
+// returns nil, and the DSN must not name any files. ca is the name of the parameter whose file replaces the
+// system's root certificates. The parameters cert and key name the client certificate and its private key.
 func Follow(current func() *url.URL, secure, ca string) (*Files, error) {
 	dsn := current()
 	query := dsn.Query()

@@ -81,7 +81,7 @@ func config(t *testing.T, text string) (*tls.Config, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := tlsfiles.Open(dsn, "safe", "ca")
+	files, err := tlsfiles.Follow(func() *url.URL { return dsn }, "safe", "ca")
 	if files == nil {
 		return nil, err
 	}
