@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Stragglers tracks the calls that continue after their operation has returned, so that a shutdown can end them. For
@@ -83,10 +85,7 @@ func (s *Stragglers) Close() (wait func(ctx context.Context)) {
 		ctx, cancel := context.WithTimeout(ctx, cancelGrace)
 		defer cancel()
 		for _, g := range running {
-			select {
-			case <-g.done:
-			case <-ctx.Done():
-			}
+			_ = delay.UntilClosed(ctx, g.done)
 		}
 	}
 }

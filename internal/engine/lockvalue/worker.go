@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // This file runs the recovery of values for one client. Any request can reveal that a store has lost its values, but
@@ -179,9 +181,6 @@ func (w *Worker) Close(ctx context.Context) {
 	w.stopAt = time.Now().Add(closeGrace)
 	w.mu.Unlock()
 	if r != nil {
-		select {
-		case <-r.done:
-		case <-ctx.Done():
-		}
+		_ = delay.UntilClosed(ctx, r.done)
 	}
 }
