@@ -27,11 +27,13 @@ func main() {
 	if len(os.Args) != 4 {
 		log.Fatal("usage: apicheck PATTERN OLD_DIR NEW_DIR")
 	}
-	before, err := load(os.Args[2], os.Args[1])
+	// NeedDeps type-checks the source instead of compiling it. That is many times faster for the old
+	// tree, whose dependencies are not in the build cache.
+	before, err := load(os.Args[2], os.Args[1], packages.NeedImports|packages.NeedDeps)
 	if err != nil {
 		log.Fatal(err)
 	}
-	after, err := load(os.Args[3], os.Args[1])
+	after, err := load(os.Args[3], os.Args[1], 0)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -43,8 +45,8 @@ func main() {
 // api holds the importable packages of a source tree by import path.
 type api map[string]*types.Package
 
-func load(dir, pattern string) (api, error) {
-	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, pattern)
+func load(dir, pattern string, mode packages.LoadMode) (api, error) {
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode | packages.NeedName | packages.NeedTypes}, pattern)
 	if err != nil {
 		return nil, err
 	}
