@@ -173,6 +173,7 @@ func TestCronJobsContinueDuringMembershipChange(t *testing.T) {
 
 // Before and after the joining step, the change reports the locks that the next step would invalidate.
 func TestChangeListsUnmigratedHolders(t *testing.T) {
+	t.Parallel()
 	all := directories(t, "a", "b", "c", "d")
 	old := strings.Join(all[:3], " ")
 	change := append([]string{"change"}, repeatFlag("--new-store", all[1:]...)...)

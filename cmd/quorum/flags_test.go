@@ -29,6 +29,7 @@ func TestCallLimitAllowsForSlowConnections(t *testing.T) {
 }
 
 func TestAdministrativeCommandsHonorCallLimit(t *testing.T) {
+	t.Parallel()
 	proxy := testserver.NewProxy(t, testserver.Redis(t).Addr)
 	proxy.DelayFirstResponse(1200 * time.Millisecond)
 	set := "redis://" + proxy.Addr + "?name=a"

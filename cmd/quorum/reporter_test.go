@@ -83,6 +83,7 @@ func TestWaitMessageShowsHolderAgeAndExpiry(t *testing.T) {
 }
 
 func TestWaitersReportTheirQueuePosition(t *testing.T) {
+	t.Parallel()
 	_, set := newRedisSet(t, 3)
 	hold(t, set, "held")
 	for _, position := range []string{"1", "2"} {

@@ -157,6 +157,7 @@ func TestWorkerOfASuccessfulCommandKeepsTheLockUntilItExits(t *testing.T) {
 }
 
 func TestTickIsNotRecordedIfItsWorkerIsStopped(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		stop func(t *testing.T, r *running, set string, worker int)
 		code int
@@ -204,6 +205,7 @@ func TestCtrlCReachesACommandInAnotherProcessGroup(t *testing.T) {
 }
 
 func TestJobStopsWhenAHelperProcessFails(t *testing.T) {
+	t.Parallel()
 	for _, e := range endings() {
 		command, ok := map[string]string{"SIGSTOP to the holder": "./worker", "SIGKILL to the parent": asNobody + " --reset-env ./worker"}[e.name]
 		if !ok {
@@ -224,6 +226,7 @@ func TestJobStopsWhenAHelperProcessFails(t *testing.T) {
 
 // Without CAP_KILL, quorum is like an ordinary user whose script calls sudo.
 func TestLockIsHeldBesideAProcessThatCannotBeKilled(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	for name, cause := range map[string]func(*cell){
 		"command killed": func(c *cell) { c.kill(c.command, syscall.SIGKILL) },

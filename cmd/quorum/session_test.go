@@ -95,6 +95,7 @@ func TestRoutineRestartWritesNothingToCronMail(t *testing.T) {
 }
 
 func TestRunReportsUnavailableStores(t *testing.T) {
+	t.Parallel()
 	nodes, set := newRedisSet(t, 3)
 	const warning = "quorum: degraded: 2 of 3 stores available; no response from b"
 	nodes[1].Stop()

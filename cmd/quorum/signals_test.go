@@ -36,6 +36,7 @@ func TestSignalsAreForwardedToChild(t *testing.T) {
 }
 
 func TestSignalCancelsWaitForLock(t *testing.T) {
+	t.Parallel()
 	_, redis := newRedisSet(t, 3)
 	for name, set := range map[string]string{"file": stores(t), "redis": redis} {
 		hold(t, set, "held")

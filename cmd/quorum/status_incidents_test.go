@@ -37,6 +37,7 @@ func decodeOutput[T any](t *testing.T, r *running) (out T) {
 }
 
 func TestStatusNamesTheCauseAndRemedyOfAStoreFailure(t *testing.T) {
+	t.Parallel()
 	config := func(t *testing.T, n *testserver.RedisNode, name, value string) {
 		configureRedis(t, n, "config", "set", name, value)
 	}
