@@ -18,6 +18,7 @@ import (
 // The usual reason for a change is a dead machine, whose connections stay open but never respond.
 // Run with -v to see the duration of each command and the longest pause in acquisitions.
 func TestChangeWithAHungServerLosesNoLease(t *testing.T) {
+	t.Parallel()
 	// With one server hung, the leases must survive a stall of any other. The API test
 	// TestHungStoreDoesNotDisturbAChange covers a TTL of 3 s in fake time.
 	const ttl = 10 * time.Second

@@ -25,6 +25,7 @@ const holdTTL = 2 * time.Minute
 // The lock must never be lost or granted to a contender. The test takes a few seconds unless a
 // duration is set, such as QUORUM_HOLD=10m.
 func TestHolderSurvivesServerFaults(t *testing.T) {
+	t.Parallel()
 	duration := soak.Pick(12*time.Second, 10*time.Minute)
 	if text := os.Getenv("QUORUM_HOLD"); text != "" {
 		var err error

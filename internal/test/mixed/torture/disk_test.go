@@ -14,6 +14,7 @@ import (
 // TestFullDisk checks that a store with a full disk grants nothing, and recovers automatically
 // once space is available.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"redis", "postgres", "etcd"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel() // it mostly waits
