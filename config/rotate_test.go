@@ -3,6 +3,8 @@ package config_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/config"
 	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
 
@@ -20,13 +23,16 @@ import (
 type passwordStore struct {
 	quorum.Store
 	source *credentials.Source
-	valid  *sync.Map
+	valid  *sync.Map // by password: true, or the error of a login
 }
 
 func (s passwordStore) login() error {
 	password, _ := s.source.DSN().User.Password()
-	if _, ok := s.valid.Load(password); !ok {
-		return quorum.Undelivered(errors.New("wrong password"))
+	switch state, ok := s.valid.Load(password); {
+	case !ok:
+		return quorum.Undelivered(fmt.Errorf("wrong password: %w", fs.ErrPermission))
+	case state != true:
+		return quorum.Undelivered(state.(error))
 	}
 	return nil
 }
@@ -88,9 +94,9 @@ func TestReloadRotatesCredentials(t *testing.T) {
 	valid.Delete("first")
 	renew()
 
-	valid.Clear() // as in an outage, which must not block a rotation
-	reload("db://app:third@host", "")
+	valid.Delete("second") // a server with one password has replaced it
 	valid.Store("third", true)
+	reload("db://app:third@host", "")
 	renew()
 }
 
@@ -117,5 +123,44 @@ func TestReloadRejectsCredentialsForAnotherServer(t *testing.T) {
 		if err := set.Reload(nil); !errors.Is(err, want) {
 			t.Errorf("Reload with the password %s = %v, want %v", password, err, want)
 		}
+	}
+}
+
+// A store that is down cannot show where credentials lead. Later, only a quorum of other stores could notice a swap.
+func TestReloadDuringAnOutageAcceptsNoUnnoticedSwap(t *testing.T) {
+	down, expired := errors.New("connection refused"), &neterror.TLSError{Err: errors.New("the certificate has expired")}
+	const alone, withOthers = "db://app:%s@proxy", "[db://app:%s@proxy, memory://b, memory://c]"
+	for name, row := range map[string]struct {
+		stores   string
+		old, new any // see passwordStore.valid
+		want     error
+	}{
+		"the only store is down":           {alone, down, down, quorum.ErrInvalidOption},
+		"only the current server is down":  {alone, down, true, quorum.ErrInvalidOption},
+		"the current certificate expired":  {alone, expired, true, nil},
+		"one of three stores is down":      {withOthers, down, down, nil},
+		"two of three stores are down":     {"[db://app:%s@proxy, db://app:%[1]s@second, memory://c]", down, down, quorum.ErrInvalidOption},
+		"one of three has a second server": {withOthers, down, true, quorum.ErrInvalidOption},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var valid sync.Map
+			opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+				return passwordStore{memstore.New(dsn.Query().Get("name")), credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
+			}}
+			path := write(t, "locks.yaml", patientStores+fmt.Sprintf(row.stores, "old"))
+			set, err := config.Load(t.Context(), path, nil, opener, memstore.Opener())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer set.Close(t.Context())
+			valid.Store("old", row.old)
+			valid.Store("new", row.new)
+			if err := os.WriteFile(path, []byte(patientStores+fmt.Sprintf(row.stores, "new")), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := set.Reload(nil); !errors.Is(err, row.want) || (err != nil && !strings.Contains(err.Error(), "try again when")) {
+				t.Errorf("Reload = %v, want %v", err, row.want)
+			}
+		})
 	}
 }

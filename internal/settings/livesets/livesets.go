@@ -7,7 +7,7 @@
 //   - adding a new set, at any time
 //   - correcting or removing the new set, while the change has not begun or after it was abandoned
 //   - replacing the current set with the new one, once the change is opened
-//   - replacing the credentials of a store, at any time
+//   - replacing the credentials of a store with others for the same server
 package livesets
 
 import (

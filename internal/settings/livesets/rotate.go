@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 	"github.com/quorumlock/quorum/internal/storekit/credentials"
+	"github.com/quorumlock/quorum/internal/storekit/neterror"
 )
 
 // OpenFunc opens stores and combines them with the given strategy.
@@ -92,7 +93,7 @@ const (
 
 // checkRotation tries the new credentials in edited, which matches s, on separate connections. It
 // rejects them if a store gives them less access than the current ones, so that a typo or a missing grant
-// does not end a lease. A store that is down or slow proves nothing, and must not block the rotation.
+// does not end a lease. A store that is down or slow proves nothing, and is left to [Set.checkServers].
 func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 	if s == nil || edited.Equal(&s.Spec) {
 		return nil
@@ -137,22 +138,43 @@ func (s *Set) checkUsers(ctx context.Context, dsns []string) error {
 	return nil
 }
 
-// checkServers rejects new credentials that lead to another server than the current ones, as they can
+// checkServers rejects new credentials that may lead to another server than the current ones, as they can
 // with a proxy or a Consul Enterprise namespace. with is the result of [Set.try] for dsns.
+//
+// Two edits are accepted without a comparison. If a store is down while a quorum responds, that quorum
+// later detects a second server under its name; see package roster. And credentials that have stopped working
+// must be replaceable.
 func (s *Set) checkServers(ctx context.Context, dsns []string, with *quorum.Status) error {
 	current, err := s.try(ctx, s.Stores) // the running stores may have cached the ID of an erased server
-	if err != nil {
-		return ctx.Err() // the files of the current credentials may be gone
+	if ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil { // the files of the current credentials may be gone
+		current = with
 	}
 	for i, tried := range with.Stores {
-		from, to := serverOf(current.Stores[i]), serverOf(tried)
-		bothIdentified := from != "" && to != ""
-		if dsns[i] != s.Stores[i] && bothIdentified && from != to {
+		old := current.Stores[i]
+		from, to := serverOf(old), serverOf(tried)
+		downWithoutQuorum := !responded(tried) && with.Verdict == quorum.VerdictUnknown
+		onlyOldIsDown := responded(tried) && !responded(old) && !blamesCredentials(old.Err)
+		switch {
+		case dsns[i] == s.Stores[i]:
+		case from != "" && to != "" && from != to:
 			return fmt.Errorf("%w: the new credentials of store %s lead to another server or namespace than the current ones; "+
 				"correct them, or replace the store in a membership change", quorum.ErrInvalidOption, tried.Name)
+		case downWithoutQuorum || onlyOldIsDown:
+			return fmt.Errorf("%w: cannot confirm that the new credentials of store %s lead to the same server; "+
+				"try again when the store is available, or restart the client: %v", quorum.ErrInvalidOption, tried.Name, cmp.Or(tried.Err, old.Err))
 		}
 	}
-	return ctx.Err()
+	return nil
+}
+
+// responded reports whether a store's server has been reached, even if it cannot grant locks.
+func responded(s quorum.StoreStatus) bool { return accessOf(s) != noAccess || serverOf(s) != "" }
+
+// blamesCredentials reports whether err is due to a password, a certificate or their file, and not to an outage.
+func blamesCredentials(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*neterror.TLSError))
 }
 
 // serverOf returns the ID that a store has reported for its server, or "".
