@@ -58,6 +58,9 @@ A job stops when a fifth of the TTL is left, which is the default margin of Do,
 Elect, partitions and quorum run. Each restart waits until this would succeed:
 quorum status --spare 1
 
+The simulation assumes that every outage or restart wipes the store's data,
+although stores such as PostgreSQL and etcd keep theirs.
+
   quorum sim size --hold 30s --outage 5m/month --loss 1% --pause 2s
   quorum sim size --stores 3 --ttl 15s --restarts 10s/week --against redlock
 
