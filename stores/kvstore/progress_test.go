@@ -55,10 +55,10 @@ func (b backend) start(t *testing.T, server kvstore.Driver, admit func() error) 
 	return process(t, pool, b.config)
 }
 
-// workload is the process under test, and a rival that is never disturbed.
+// workload is the process under test, and another one that is never disturbed.
 type workload struct {
 	ctx          context.Context
-	locks, rival *quorum.Locker
+	locks, other *quorum.Locker
 	keys         atomic.Int64
 }
 
@@ -103,7 +103,7 @@ var callKinds = []callKind{
 	{"wait", func(_ *testing.T, w *workload, _ int) func() error {
 		return func() error {
 			key := w.newKey()
-			lease, err := w.rival.Acquire(w.ctx, key)
+			lease, err := w.other.Acquire(w.ctx, key)
 			if err != nil {
 				return err
 			}
@@ -174,7 +174,7 @@ func (c condition) run(t *testing.T, b backend) {
 	}
 	server := b.deploy(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &workload{ctx: ctx, locks: b.start(t, server, admit), rival: b.start(t, server, nil)}
+	w := &workload{ctx: ctx, locks: b.start(t, server, admit), other: b.start(t, server, nil)}
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // Surplus tracks the slots and queue entries that a Locker's calls no longer need. For example, a call requests three
@@ -61,19 +63,10 @@ func (r Removals) Await(ctx context.Context, limit time.Duration, abort <-chan s
 		case <-ctx.Done():
 		case <-abort:
 		case <-time.After(time.Until(end)):
-			if !hasEnded(done) {
+			if !delay.IsClosed(done) {
 				return 0, true
 			}
 		}
 	}
 	return time.Until(end), false
-}
-
-func hasEnded(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
 }

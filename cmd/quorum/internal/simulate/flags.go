@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/scenario"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
@@ -114,7 +114,7 @@ func shortTime(d time.Duration) string {
 	if day := 24 * time.Hour; d >= day && d%day == 0 {
 		return fmt.Sprintf("%dd", d/day)
 	}
-	return view.Exact(d)
+	return display.Short(d)
 }
 
 // percentFlag is a percentage flag stored in parts per million.
