@@ -3,6 +3,7 @@ package kvstore_test
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/quorumlock/quorum"
 )
+
+// patience is long, because a waiter uses each gap only with some probability.
+const patience = 5 * time.Minute
 
 // A section calls work while it holds a lock or a slot.
 type section func(ctx context.Context, l *quorum.Locker, work func(), options ...quorum.Option) error
@@ -54,7 +58,7 @@ func TestClientThatLocksInALoopDoesNotStarveAWaiter(t *testing.T) {
 				}
 				time.Sleep(100 * ms)
 				began := time.Now()
-				if err := do(ctx, waiter, func() {}, quorum.Wait(time.Minute)); err != nil {
+				if err := do(ctx, waiter, func() {}, quorum.Wait(patience)); err != nil {
 					t.Errorf("%s, %+v: the waiter starved: %v", name, c, err)
 				}
 				t.Logf("%s, %+v: the waiter was served after %v", name, c, time.Since(began))
@@ -79,6 +83,75 @@ func TestGapsCostALoopLittleTime(t *testing.T) {
 		})
 		if most := int64(length / (hold + 2*roundTrip)); grants.Load() < most*3/4 {
 			t.Errorf("the lock was granted %d times, of %d that are possible", grants.Load(), most)
+		}
+	})
+}
+
+// The readers' releases continue for up to 120 ms after their acquisitions have paused.
+func TestReadersInALoopDoNotStarveAWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := initialized(t)
+		busy, writer := remoteClients(t, server, 1, 4*ms, true)[0], remoteClients(t, server, 1, 15*ms, true)[0]
+		var served atomic.Bool
+		var loops sync.WaitGroup
+		for range 40 {
+			loops.Go(func() {
+				for !served.Load() {
+					if err := sections["lock"](t.Context(), busy, func() { time.Sleep(40*ms + rand.N(80*ms)) }, quorum.Shared()); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		time.Sleep(300 * ms)
+		if err := writer.Do(t.Context(), "k", nothing, quorum.Wait(patience)); err != nil {
+			t.Errorf("the writer starved: %v", err)
+		}
+		served.Store(true)
+		loops.Wait()
+	})
+}
+
+func TestGapDoesNotFailACallWithLittleTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		roundTrip, timeout time.Duration
+		options            []quorum.Option
+	}{
+		"CallLimit": {20 * ms, time.Minute, []quorum.Option{quorum.CallLimit(30 * ms), quorum.Wait(0)}},
+		"TTL":       {10 * ms, time.Minute, []quorum.Option{quorum.TTL(100 * ms), quorum.CallLimit(100 * ms), quorum.Wait(0)}},
+		"Wait":      {2 * ms, time.Minute, []quorum.Option{quorum.Wait(20 * ms)}},
+		"context":   {2 * ms, 30 * ms, nil},
+	} {
+		for kind, do := range sections {
+			synctest.Test(t, func(t *testing.T) {
+				l := remoteClients(t, initialized(t), 1, c.roundTrip, true)[0]
+				for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
+					ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+					err := do(ctx, l, func() {}, c.options...)
+					cancel()
+					if err != nil {
+						t.Fatalf("%s with a short %s: %v", kind, name, err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestGapDoesNotDelayAConversion(t *testing.T) {
+	const roundTrip = 2 * ms
+	synctest.Test(t, func(t *testing.T) {
+		lease, err := remoteClients(t, initialized(t), 1, roundTrip, true)[0].Acquire(t.Context(), "k")
+		check(t, err)
+		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+			began := time.Now()
+			check(t, lease.Demote(t.Context()))
+			lease, err = lease.Promote(t.Context())
+			check(t, err)
+			if took := time.Since(began); took > 10*roundTrip {
+				t.Fatalf("a demotion and a promotion took %v", took)
+			}
 		}
 	})
 }

@@ -17,7 +17,7 @@ type Caller struct {
 	_ byte // gives each Caller its own address
 }
 
-// Origin describes a request of a Caller. It is only advice, and is zero for all other requests.
+// Origin describes a request of a Caller. It is only advice. For all other requests, only Deadline may be set.
 type Origin struct {
 	Caller *Caller
 	// MaySkipQueue means that the caller queues for other keys, so it cannot starve. Instead of keeping
@@ -29,6 +29,8 @@ type Origin struct {
 	WaitEnded <-chan struct{}
 	// RoundTrip is how long an earlier request of the caller took.
 	RoundTrip time.Duration
+	// Deadline is when the caller gives up, if that is soon. The request's context does not end with the caller's.
+	Deadline time.Time
 }
 
 // ErrSurplus is the reason for which a store rejects the acquisition of an abandoned key without sending it.
@@ -57,7 +59,7 @@ type originKey struct{}
 
 // WithOrigin returns a context for requests that have the origin o.
 func WithOrigin(ctx context.Context, o Origin) context.Context {
-	if o.Caller == nil {
+	if o.Caller == nil && o.Deadline.IsZero() {
 		return ctx
 	}
 	return context.WithValue(ctx, originKey{}, o)
