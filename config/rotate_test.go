@@ -2,8 +2,10 @@ package config_test
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -128,19 +130,24 @@ func TestReloadRejectsCredentialsForAnotherServer(t *testing.T) {
 
 // A store that is down cannot show where credentials lead. Later, only a quorum of other stores could notice a swap.
 func TestReloadDuringAnOutageAcceptsNoUnnoticedSwap(t *testing.T) {
-	down, expired := errors.New("connection refused"), &neterror.TLSError{Err: errors.New("the certificate has expired")}
+	down, expired := errors.New("connection refused"), neterror.ExplainTLS(errors.New("remote error: tls: expired certificate"))
+	revoked, expiredCA := errors.New("remote error: tls: revoked certificate"), x509.CertificateInvalidError{Reason: x509.Expired}
+	hungUp := &neterror.TLSError{Err: io.EOF} // how Redis and etcd report a proxy whose server is down
 	const alone, withOthers = "db://app:%s@proxy", "[db://app:%s@proxy, memory://b, memory://c]"
 	for name, row := range map[string]struct {
 		stores   string
 		old, new any // see passwordStore.valid
 		want     error
 	}{
-		"the only store is down":           {alone, down, down, quorum.ErrInvalidOption},
-		"only the current server is down":  {alone, down, true, quorum.ErrInvalidOption},
-		"the current certificate expired":  {alone, expired, true, nil},
-		"one of three stores is down":      {withOthers, down, down, nil},
-		"two of three stores are down":     {"[db://app:%s@proxy, db://app:%[1]s@second, memory://c]", down, down, quorum.ErrInvalidOption},
-		"one of three has a second server": {withOthers, down, true, quorum.ErrInvalidOption},
+		"the only store is down":             {alone, down, down, quorum.ErrInvalidOption},
+		"only the current server is down":    {alone, down, true, quorum.ErrInvalidOption},
+		"the current certificate expired":    {alone, expired, true, nil},
+		"the current certificate is revoked": {alone, revoked, true, nil},
+		"the current CA expired":             {alone, expiredCA, true, nil},
+		"the proxy closes the connection":    {alone, hungUp, true, quorum.ErrInvalidOption},
+		"one of three stores is down":        {withOthers, down, down, nil},
+		"two of three stores are down":       {"[db://app:%s@proxy, db://app:%[1]s@second, memory://c]", down, down, quorum.ErrInvalidOption},
+		"one of three has a second server":   {withOthers, down, true, quorum.ErrInvalidOption},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var valid sync.Map
@@ -162,5 +169,73 @@ func TestReloadDuringAnOutageAcceptsNoUnnoticedSwap(t *testing.T) {
 				t.Errorf("Reload = %v, want %v", err, row.want)
 			}
 		})
+	}
+}
+
+func TestReloadComparesOtherStoresIfTheCurrentCredentialsOfOneAreGone(t *testing.T) {
+	var valid, gone sync.Map
+	a, b := memstore.New("db://a"), memstore.New("db://b")
+	servers := map[string]quorum.Store{"a-1": a, "a-2": a, "b-1": b, "b-2": b, "elsewhere": memstore.New("db://b")}
+	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		password, _ := dsn.User.Password()
+		if _, ok := gone.Load(password); ok {
+			return nil, fs.ErrNotExist
+		}
+		valid.Store(password, true)
+		return passwordStore{servers[password], credentials.Register(ctx, dsn, credentials.Fields{}), &valid}, nil
+	}}
+	const stores = patientStores + "[db://app:%s@a, db://app:%s@b, memory://c]"
+	path := write(t, "locks.yaml", fmt.Sprintf(stores, "a-1", "b-1"))
+	set, err := config.Load(t.Context(), path, nil, opener, memstore.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close(t.Context())
+	gone.Store("a-1", true)
+	reload := func(password string) error {
+		if err := os.WriteFile(path, fmt.Appendf(nil, stores, "a-2", password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return set.Reload(nil)
+	}
+	if err := reload("elsewhere"); err == nil || !strings.Contains(err.Error(), "another server") {
+		t.Errorf("Reload with credentials for another server = %v", err)
+	}
+	if err := reload("b-2"); err != nil {
+		t.Error(err)
+	}
+}
+
+// anonymousStore reports no ID for its server, like a Consul store whose token may not read it.
+type anonymousStore struct{ passwordStore }
+
+func (s anonymousStore) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
+	state, err := s.passwordStore.Inspect(ctx, r)
+	state.Server = ""
+	return state, err
+}
+
+func TestReloadRejectsCredentialsThatHideTheServer(t *testing.T) {
+	var valid sync.Map
+	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		password, _ := dsn.User.Password()
+		valid.Store(password, true)
+		store := passwordStore{memstore.New("db://proxy"), credentials.Register(ctx, dsn, credentials.Fields{}), &valid}
+		if password == "restricted" {
+			return anonymousStore{store}, nil
+		}
+		return store, nil
+	}}
+	path := write(t, "locks.yaml", patientStores+"db://app:full@proxy")
+	set, err := config.Load(t.Context(), path, nil, opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close(t.Context())
+	if err := os.WriteFile(path, []byte(patientStores+"db://app:restricted@proxy"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := set.Reload(nil); !errors.Is(err, quorum.ErrInvalidOption) {
+		t.Errorf("Reload = %v, want ErrInvalidOption", err)
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/storekit/calllimit"
 	"github.com/quorumlock/quorum/internal/storekit/credentials"
-	"github.com/quorumlock/quorum/internal/storekit/neterror"
 )
 
 // OpenFunc opens stores and combines them with the given strategy.
@@ -143,24 +143,31 @@ func (s *Set) checkUsers(ctx context.Context, dsns []string) error {
 //
 // Two edits are accepted without a comparison. If a store is down while a quorum responds, that quorum
 // later detects a second server under its name; see package roster. And credentials that have stopped working
-// must be replaceable.
+// must be replaceable. Nothing is compared either if the current server reports no ID.
 func (s *Set) checkServers(ctx context.Context, dsns []string, with *quorum.Status) error {
 	current, err := s.try(ctx, s.Stores) // the running stores may have cached the ID of an erased server
-	if ctx.Err() != nil {
-		return ctx.Err()
-	} else if err != nil { // the files of the current credentials may be gone
-		current = with
-	}
 	for i, tried := range with.Stores {
-		old := current.Stores[i]
+		if dsns[i] == s.Stores[i] {
+			continue
+		}
+		old := tried // if the files of its current credentials are gone
+		if err == nil {
+			old = current.Stores[i]
+		} else if one, err := s.try(ctx, slices.Replace(slices.Clone(dsns), i, i+1, s.Stores[i])); err == nil {
+			old = one.Stores[i] // the missing files are those of another store
+		}
 		from, to := serverOf(old), serverOf(tried)
 		downWithoutQuorum := !responded(tried) && with.Verdict == quorum.VerdictUnknown
 		onlyOldIsDown := responded(tried) && !responded(old) && !blamesCredentials(old.Err)
 		switch {
-		case dsns[i] == s.Stores[i]:
+		case ctx.Err() != nil:
+			return ctx.Err()
 		case from != "" && to != "" && from != to:
 			return fmt.Errorf("%w: the new credentials of store %s lead to another server or namespace than the current ones; "+
 				"correct them, or replace the store in a membership change", quorum.ErrInvalidOption, tried.Name)
+		case from != "" && to == "" && tried.Err == nil:
+			return fmt.Errorf("%w: the new credentials of store %s cannot read the ID of its server, so they may lead to another one; "+
+				"give them the permissions of the current ones", quorum.ErrInvalidOption, tried.Name)
 		case downWithoutQuorum || onlyOldIsDown:
 			return fmt.Errorf("%w: cannot confirm that the new credentials of store %s lead to the same server; "+
 				"try again when the store is available, or restart the client: %v", quorum.ErrInvalidOption, tried.Name, cmp.Or(tried.Err, old.Err))
@@ -173,8 +180,11 @@ func (s *Set) checkServers(ctx context.Context, dsns []string, with *quorum.Stat
 func responded(s quorum.StoreStatus) bool { return accessOf(s) != noAccess || serverOf(s) != "" }
 
 // blamesCredentials reports whether err is due to a password, a certificate or their file, and not to an outage.
+// A neterror.TLSError does not show that, because it also covers a connection that a proxy has closed. Most client
+// libraries preserve only the message of a failed verification or a TLS alert.
 func blamesCredentials(err error) bool {
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*neterror.TLSError))
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) ||
+		strings.Contains(err.Error(), "x509: ") || strings.Contains(err.Error(), "remote error: tls: ")
 }
 
 // serverOf returns the ID that a store has reported for its server, or "".
