@@ -4,64 +4,64 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorumlock/quorum"
 	batching "github.com/quorumlock/quorum/internal/engine/batch"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
-// This file keeps a busy client from locking out all others. A conditional write succeeds only if the lock is unchanged
-// for a whole round trip. If one client takes and releases it every 5 ms, a waiter that is 20 ms away can never even join
-// the queue. A client that has been a lock's only writer for a second, without a break, therefore leaves a gap in its
-// acquisitions. Renewals, releases and conversions never wait for a gap, so it lasts until they have paused too.
+// This file keeps busy clients from locking out all others. A conditional write succeeds only if the lock is unchanged
+// for a whole round trip. If some clients take and release it every 5 ms, a waiter that is 20 ms away can never even join
+// the queue. The clients that keep a lock that busy therefore leave gaps, in which they start no acquisition. The gaps
+// follow the server's clock, so all clients leave the same ones. Holders and queued waiters never wait for a gap.
 
 const (
-	streakPeriod = time.Second            // of a streak before each gap
-	streakGap    = 50 * time.Millisecond  // without a write; longer than the round trip of any client in the server's region
-	longestGap   = 200 * time.Millisecond // if releases or renewals keep writing the lock
-	gapReserve   = 4                      // round trips that a delayed call has left
+	gapPeriod  = 2 * time.Second
+	gapLength  = 200 * time.Millisecond // enough for short holds to end, and for a waiter to read and then write
+	gapReserve = 4                      // the round trips for which a delayed call still has time
+
+	quietTime  = 50 * time.Millisecond // a break between two writes that lets any client in the server's region write
+	longStreak = time.Second
 )
 
-// streak is a series of this client's writes to one lock, without another client's write or an idle streakGap between them.
-type streak struct {
-	version      string // of the last write
-	began, ended time.Time
-}
+// streak is a series of this client's writes to one lock, each of which closely followed an earlier write by any client.
+type streak struct{ began, ended time.Time }
 
-func (s streak) forgotten() bool { return time.Since(s.ended) >= streakGap }
+func (s streak) forgotten() bool { return time.Since(s.ended) > longStreak }
 
-// gapLeft returns how long the current gap lasts if no further write occurs. It is not positive outside a gap.
-func (s streak) gapLeft() time.Duration {
-	elapsed := time.Since(s.began)%(streakPeriod+longestGap) - streakPeriod
-	if elapsed < 0 || s.forgotten() {
-		return 0
-	}
-	return min(streakGap-time.Since(s.ended), longestGap-elapsed)
-}
-
-// noteStreak records a write that was sent at the given time, and has replaced one version of a lock with another.
-func (s *Store) noteStreak(key, before, after string, sent time.Time) {
+// noteStreak records a write of a lock that had been unchanged for the given time.
+func (s *Store) noteStreak(key string, unchanged time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	prune(s.streaks, streak.forgotten)
-	last, began := s.streaks[key], sent
-	if last.version == before && sent.Sub(last.ended) < streakGap {
-		began = last.began
+	now, last := time.Now(), s.streaks[key]
+	if unchanged >= quietTime || last.forgotten() {
+		last.began = now
 	}
-	s.streaks[key] = streak{version: after, began: began, ended: time.Now()}
+	s.streaks[key] = streak{last.began, now}
 }
 
-// awaitEndOfGap delays an acquisition that falls into a gap. It leaves the call half of its time, and at least gapReserve.
-func (s *Store) awaitEndOfGap(ctx context.Context, key string) {
-	left := partOfTimeLeft(ctx, 1, streakPeriod)
+func (s *Store) isOnLongStreak(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := s.streaks[key]
+	return last.ended.Sub(last.began) >= longStreak && !last.forgotten()
+}
+
+// awaitEndOfGap delays a new acquisition that falls into a gap. It leaves the call half of its time, and at least gapReserve.
+func (c *call) awaitEndOfGap(ctx context.Context, key string) {
+	isNew := c.verb == request.Acquire && c.request.Kind == quorum.KindNew
+	if !isNew || !c.isOnLongStreak(key) || c.appearsIn(&c.cached(key).lock) {
+		return
+	}
+	v := c.latest.Load()
+	serverTime := v.status.Time.Add(c.config.Clock.Now().Sub(v.received))
+	gapLeft := gapLength - serverTime.Sub(serverTime.Truncate(gapPeriod))
+	left := partOfTimeLeft(ctx, 1, gapPeriod)
 	if deadline := batching.OriginOf(ctx).Deadline; !deadline.IsZero() {
 		left = min(left, time.Until(deadline))
 	}
-	latest := time.Now().Add(min(left/2, left-gapReserve*time.Duration(s.latency.Load())))
-	for {
-		s.mu.Lock()
-		last := s.streaks[key]
-		s.mu.Unlock()
-		if d := min(last.gapLeft(), time.Until(latest)); d <= 0 || !delay.Sleep(ctx, d) {
-			return
-		}
+	if d := min(gapLeft, left/2, left-gapReserve*time.Duration(c.latency.Load())); d > 0 {
+		delay.Sleep(ctx, d)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // patience is long, because a waiter uses each gap only with some probability.
-const patience = 5 * time.Minute
+const patience = time.Minute
 
 // A section calls work while it holds a lock or a slot.
 type section func(ctx context.Context, l *quorum.Locker, work func(), options ...quorum.Option) error
@@ -33,30 +33,27 @@ var sections = map[string]section{
 	},
 }
 
-// The busy client writes the lock several times during each round trip of the waiter, and never stops.
-func TestClientThatLocksInALoopDoesNotStarveAWaiter(t *testing.T) {
+// The busy clients write the lock several times during each round trip of the waiter, and never stop.
+func TestClientsThatLockInALoopDoNotStarveAWaiter(t *testing.T) {
 	for name, do := range sections {
-		for _, c := range []struct {
-			goroutines int
-			roundTrip  time.Duration // of the waiter
-		}{{1, 15 * ms}, {2, 15 * ms}} {
+		for _, c := range []struct{ clients, goroutines int }{{1, 1}, {1, 2}, {2, 2}, {5, 5}} {
 			synctest.Test(t, func(t *testing.T) {
 				server := initialized(t)
-				busy, waiter := remoteClients(t, server, 1, 4*ms, true)[0], remoteClients(t, server, 1, c.roundTrip, true)[0]
+				busy, waiter := remoteClients(t, server, c.clients, 2*ms, true), remoteClients(t, server, 1, 20*ms, true)[0]
 				ctx, cancel := context.WithCancel(t.Context())
 				var loops sync.WaitGroup
 				defer loops.Wait()
 				defer cancel()
-				for range c.goroutines {
+				for i := range c.goroutines {
 					loops.Go(func() {
 						for ctx.Err() == nil {
-							if err := do(ctx, busy, func() { time.Sleep(ms) }); err != nil && !errors.Is(err, context.Canceled) {
+							if err := do(ctx, busy[i%c.clients], func() { time.Sleep(ms) }); err != nil && !errors.Is(err, context.Canceled) {
 								t.Error(err)
 							}
 						}
 					})
 				}
-				time.Sleep(100 * ms)
+				time.Sleep(500 * ms)
 				began := time.Now()
 				if err := do(ctx, waiter, func() {}, quorum.Wait(patience)); err != nil {
 					t.Errorf("%s, %+v: the waiter starved: %v", name, c, err)
@@ -67,7 +64,6 @@ func TestClientThatLocksInALoopDoesNotStarveAWaiter(t *testing.T) {
 	}
 }
 
-// With several goroutines, releases continue during a gap. They must not make it recur.
 func TestGapsCostALoopLittleTime(t *testing.T) {
 	const roundTrip, hold, length = 2 * ms, 20 * ms, 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
@@ -126,7 +122,7 @@ func TestGapDoesNotFailACallWithLittleTime(t *testing.T) {
 		for kind, do := range sections {
 			synctest.Test(t, func(t *testing.T) {
 				l := remoteClients(t, initialized(t), 1, c.roundTrip, true)[0]
-				for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
+				for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
 					ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 					err := do(ctx, l, func() {}, c.options...)
 					cancel()
@@ -144,7 +140,7 @@ func TestGapDoesNotDelayAConversion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lease, err := remoteClients(t, initialized(t), 1, roundTrip, true)[0].Acquire(t.Context(), "k")
 		check(t, err)
-		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
 			began := time.Now()
 			check(t, lease.Demote(t.Context()))
 			lease, err = lease.Promote(t.Context())
