@@ -7,15 +7,18 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/url"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/config"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/storekit/credentials"
 	"github.com/quorumlock/quorum/internal/storekit/neterror"
 	"github.com/quorumlock/quorum/stores/memstore"
@@ -133,6 +136,9 @@ func TestReloadDuringAnOutageAcceptsNoUnnoticedSwap(t *testing.T) {
 	down, expired := errors.New("connection refused"), neterror.ExplainTLS(errors.New("remote error: tls: expired certificate"))
 	revoked, expiredCA := errors.New("remote error: tls: revoked certificate"), x509.CertificateInvalidError{Reason: x509.Expired}
 	hungUp := &neterror.TLSError{Err: io.EOF} // how Redis and etcd report a proxy whose server is down
+	deletedToken := errors.New("Unexpected response code: 403 (ACL not found)")
+	noSocket, firewall := &net.OpError{Op: "dial", Err: fs.ErrNotExist}, &net.OpError{Op: "dial", Err: fs.ErrPermission}
+	slow := &fanout.TimeoutError{Limit: time.Second}
 	const alone, withOthers = "db://app:%s@proxy", "[db://app:%s@proxy, memory://b, memory://c]"
 	for name, row := range map[string]struct {
 		stores   string
@@ -145,6 +151,11 @@ func TestReloadDuringAnOutageAcceptsNoUnnoticedSwap(t *testing.T) {
 		"the current certificate is revoked": {alone, revoked, true, nil},
 		"the current CA expired":             {alone, expiredCA, true, nil},
 		"the proxy closes the connection":    {alone, hungUp, true, quorum.ErrInvalidOption},
+		"the Consul token was deleted":       {alone, deletedToken, true, nil},
+		"the Unix socket is gone":            {alone, noSocket, true, quorum.ErrInvalidOption},
+		"a firewall denies the connection":   {alone, firewall, true, quorum.ErrInvalidOption},
+		"only the new server is slow":        {withOthers, true, slow, quorum.ErrInvalidOption},
+		"one of three stores is slow":        {withOthers, slow, slow, nil},
 		"one of three stores is down":        {withOthers, down, down, nil},
 		"two of three stores are down":       {"[db://app:%s@proxy, db://app:%[1]s@second, memory://c]", down, down, quorum.ErrInvalidOption},
 		"one of three has a second server":   {withOthers, down, true, quorum.ErrInvalidOption},
@@ -237,5 +248,84 @@ func TestReloadRejectsCredentialsThatHideTheServer(t *testing.T) {
 	}
 	if err := set.Reload(nil); !errors.Is(err, quorum.ErrInvalidOption) {
 		t.Errorf("Reload = %v, want ErrInvalidOption", err)
+	}
+}
+
+// loadRouted loads three stores that are in use, of which the first is selected by its password, initially "old".
+// It returns a function that reloads the file with the password "new".
+func loadRouted(t *testing.T, old, new quorum.Store) (reload func() error) {
+	t.Helper()
+	servers := map[string]quorum.Store{
+		"old": old, "new": new, "b": memstore.New("db://b", memstore.Forgetful()), "c": memstore.New("db://c", memstore.Forgetful()),
+	}
+	opener := quorum.Opener{Schemes: []string{"db"}, Open: func(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
+		credentials.Register(ctx, dsn, credentials.Fields{})
+		password, _ := dsn.User.Password()
+		return servers[password], nil
+	}}
+	const stores = patientStores + "[db://app:%s@proxy, db://app:b@b, db://app:c@c]"
+	path := write(t, "locks.yaml", fmt.Sprintf(stores, "old"))
+	set, err := config.Load(t.Context(), path, nil, opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = set.Close(context.Background()) })
+	locks := resource(t, set, config.Default)
+	if err := must(locks.TryAcquire(t.Context(), "k")).Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, fmt.Appendf(nil, stores, "new"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return func() error { return set.Reload(nil) }
+}
+
+// The trials themselves make the other stores notice two servers under one name, after which neither votes.
+func TestRepeatedReloadKeepsRejectingAnotherServer(t *testing.T) {
+	empty := memstore.New("db://proxy", memstore.Forgetful())
+	empty.Restart(false)
+	reload := loadRouted(t, memstore.New("db://proxy", memstore.Forgetful()), empty)
+	for attempt := range 10 {
+		if err := reload(); !errors.Is(err, quorum.ErrInvalidOption) {
+			t.Fatalf("attempt %d: Reload = %v, want ErrInvalidOption", attempt+1, err)
+		}
+	}
+}
+
+// foreignStore serves another set. Like PostgreSQL, it then reports no ID for its server.
+type foreignStore struct{ quorum.Store }
+
+func (foreignStore) Inspect(context.Context, quorum.Request) (quorum.State, error) {
+	return quorum.State{}, &quorum.RefusedError{Outcome: quorum.OutcomeMismatch}
+}
+
+func TestReloadRejectsCredentialsForAServerOfAnotherSet(t *testing.T) {
+	reload := loadRouted(t, memstore.New("db://proxy"), foreignStore{memstore.New("db://proxy")})
+	if err := reload(); !errors.Is(err, quorum.ErrInvalidOption) {
+		t.Errorf("Reload = %v, want ErrInvalidOption", err)
+	}
+}
+
+// promotedStore is like PostgreSQL after a failover: it reports the previous server's ID until its record has been read.
+type promotedStore struct {
+	*memstore.Store
+	stale atomic.Bool
+}
+
+func (s *promotedStore) Inspect(ctx context.Context, r quorum.Request) (quorum.State, error) {
+	state, err := s.Store.Inspect(ctx, r)
+	if s.stale.Swap(false) { // Locker.Inspect reads the record of a quarantined store next
+		state.Server, state.Quarantine = "previous", true
+	}
+	return state, err
+}
+
+func TestReloadRotatesCredentialsAfterAFailover(t *testing.T) {
+	store := &promotedStore{Store: memstore.New("db://proxy")}
+	reload := loadRouted(t, store, store)
+	store.Restart(true)
+	store.stale.Store(true)
+	if err := reload(); err != nil {
+		t.Error(err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -103,6 +104,9 @@ func (s *Set) checkRotation(ctx context.Context, edited *Spec) error {
 		return err
 	}
 	with, err := s.try(ctx, dsns)
+	if err == nil && slices.ContainsFunc(with.Stores, func(o quorum.StoreStatus) bool { return o.State.Quarantine }) {
+		with, err = s.try(ctx, dsns) // after a failover or data loss, PostgreSQL updates its ID only during the first trial
+	}
 	if err != nil {
 		return err
 	}
@@ -159,16 +163,17 @@ func (s *Set) checkServers(ctx context.Context, dsns []string, with *quorum.Stat
 		from, to := serverOf(old), serverOf(tried)
 		downWithoutQuorum := !responded(tried) && with.Verdict == quorum.VerdictUnknown
 		onlyOldIsDown := responded(tried) && !responded(old) && !blamesCredentials(old.Err)
+		onlyNewIsDown := responded(old) && !responded(tried)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case from != "" && to != "" && from != to:
 			return fmt.Errorf("%w: the new credentials of store %s lead to another server or namespace than the current ones; "+
 				"correct them, or replace the store in a membership change", quorum.ErrInvalidOption, tried.Name)
-		case from != "" && to == "" && tried.Err == nil:
+		case from != "" && to == "" && responded(tried):
 			return fmt.Errorf("%w: the new credentials of store %s cannot read the ID of its server, so they may lead to another one; "+
-				"give them the permissions of the current ones", quorum.ErrInvalidOption, tried.Name)
-		case downWithoutQuorum || onlyOldIsDown:
+				"correct them, or give them the permissions of the current ones", quorum.ErrInvalidOption, tried.Name)
+		case downWithoutQuorum || onlyOldIsDown || onlyNewIsDown:
 			return fmt.Errorf("%w: cannot confirm that the new credentials of store %s lead to the same server; "+
 				"try again when the store is available, or restart the client: %v", quorum.ErrInvalidOption, tried.Name, cmp.Or(tried.Err, old.Err))
 		}
@@ -181,16 +186,21 @@ func responded(s quorum.StoreStatus) bool { return accessOf(s) != noAccess || se
 
 // blamesCredentials reports whether err is due to a password, a certificate or their file, and not to an outage.
 // A neterror.TLSError does not show that, because it also covers a connection that a proxy has closed. Most client
-// libraries preserve only the message of a failed verification or a TLS alert.
+// libraries preserve only the message of a failed verification or a TLS alert. Consul's error for a deleted token
+// does not match fs.ErrPermission, because a server that has just started can return it too.
 func blamesCredentials(err error) bool {
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) ||
+	deniedOrMissing := func(err error) bool { return errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) }
+	if op, ok := errors.AsType[*net.OpError](err); ok && deniedOrMissing(op) {
+		return false // a firewall, or the Unix socket of a stopped server
+	}
+	return deniedOrMissing(err) || strings.Contains(err.Error(), "ACL not found") ||
 		strings.Contains(err.Error(), "x509: ") || strings.Contains(err.Error(), "remote error: tls: ")
 }
 
 // serverOf returns the ID that a store has reported for its server, or "".
 func serverOf(s quorum.StoreStatus) string {
 	if refused := (*quorum.RefusedError)(nil); errors.As(s.Err, &refused) {
-		return refused.Server
+		return cmp.Or(refused.Server, s.State.Server) // the error of a dispute has no ID
 	}
 	return s.State.Server
 }
