@@ -145,7 +145,7 @@ const reloadLimit = 15 * time.Second
 //
 // Any other edit of those settings is an error. So is changing the list of resources,
 // release_limit, in_flight, cluster, shared, preferred or drift, which requires a restart. If
-// Reload returns an error, nothing has changed.
+// Reload returns an error, the Set keeps its previous configuration.
 func (s *Set) Reload(environ []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
