@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
+	"github.com/quorumlock/quorum/storetest"
 )
 
 // The lease has the fingerprint of the new set, which the stores do not serve yet.
@@ -24,6 +25,8 @@ func TestExpiredLeaseFromBeforeAChangeIsRejectedWhileThatChangeIsReversed(t *tes
 				testbed.Rollout{Bed: b, Old: r.New, New: r.Old}.Advance(0, stage)
 				receiver := testbed.Rollout{Bed: b.View(), Old: r.New, New: r.Old}
 				receiver.AllowHandovers()
+				// If the leaving stores decided the outcome, Resume could not rule out the new set, and would ask for a retry.
+				receiver.Inject(storetest.Always(storetest.Latency(time.Millisecond)), 3, 4)
 				if _, err := receiver.Client().Resume(t.Context(), data); !errors.Is(err, quorum.ErrNotHeld) {
 					t.Errorf("Resume = %v, want ErrNotHeld", err)
 				}

@@ -130,6 +130,7 @@ func TestSingleAttemptDoesNotOutlastALiveHolder(t *testing.T) {
 					_, err := b.Locker().TryAcquire(ctx, key)
 					cancel()
 					testbed.Within(t, "the attempt", time.Since(began), 0, c.longest)
+					synctest.Wait() // events are delivered asynchronously
 					if failed := b.EventsOf(quorum.EventFailed); !errors.Is(err, quorum.ErrHeld) || len(failed) != 1 {
 						t.Errorf("TryAcquire = %v with %d failure events, want ErrHeld and one event", err, len(failed))
 					}
