@@ -6,6 +6,6 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/quorumlock/quorum v0.0.0-20270108211059-6509ab2a7a93
+	github.com/quorumlock/quorum v0.0.0-20270109021542-05a1afa110ac
 	github.com/robfig/cron/v3 v3.0.1
 )
