@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// fakeCI returns a command that runs a background step and two other steps of .ci/run. A shell script replaces
+// fakeCI returns a command that runs a static step and two test steps of .ci/run. A shell script replaces
 // make, and runs in dir.
 func fakeCI(t *testing.T, script string) (command *exec.Cmd, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	write(t, filepath.Join(dir, "make"), `cd "${0%/*}"; `+script)
-	command = exec.CommandContext(t.Context(), "env", "--default-signal", ".ci/run", "check", "torture", "race")
+	command = exec.CommandContext(t.Context(), "env", "--default-signal", ".ci/run", "check", "compare", "race")
 	// A shell function avoids executing a new file, which fails if a concurrent fork holds it open.
 	command.Env = append(os.Environ(), "FAKE="+dir, "TMPDIR="+dir, `BASH_FUNC_make%%=() { exec sh "$FAKE/make" "$@"; }`)
 	return command, dir
@@ -28,7 +28,7 @@ func fakeCI(t *testing.T, script string) (command *exec.Cmd, dir string) {
 
 func TestCIContinuesAfterAFailedStepAndFails(t *testing.T) {
 	t.Parallel()
-	for _, step := range []string{"check", "torture", "race"} {
+	for _, step := range []string{"check", "compare", "race"} {
 		command, _ := fakeCI(t, `[ "$1" != check ] || sleep 0.5; echo "output of $1" >&2; [ "$1" != `+step+` ]`)
 		out, err := command.Output()
 		namesOnlyThatStep := strings.Contains(string(out), " s: "+step+"\n")
@@ -137,7 +137,7 @@ func TestSignalStopsCIWhileItsOutputIsBlocked(t *testing.T) {
 
 func TestSignalToCIKillsAChildThatIgnoresIt(t *testing.T) {
 	t.Parallel()
-	output, _ := signalCI(t, `[ "$1" != torture ] || { (trap '' TERM; sleep 0.2; echo ready; sleep 90) & wait; }`)
+	output, _ := signalCI(t, `[ "$1" != compare ] || { (trap '' TERM; sleep 0.2; echo ready; sleep 90) & wait; }`)
 	_ = output.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := io.Copy(io.Discard, output); err != nil {
 		t.Errorf("a step's child keeps the output open after SIGTERM: %v", err)
