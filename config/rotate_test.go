@@ -292,7 +292,7 @@ func TestRepeatedReloadKeepsRejectingAnotherServer(t *testing.T) {
 	}
 }
 
-// foreignStore serves another set. Like PostgreSQL, it then reports no ID for its server.
+// foreignStore has another quorum configuration. Like PostgreSQL, it then reports no ID for its server.
 type foreignStore struct{ quorum.Store }
 
 func (foreignStore) Inspect(context.Context, quorum.Request) (quorum.State, error) {
