@@ -2,6 +2,15 @@
 // a quorum of independent stores, so the failure, restart or isolation of a single store neither
 // frees nor blocks it.
 //
+// Most programs need only these names:
+//
+//   - Setup: [Open] or [Combine], [New] and [Locker.Close].
+//   - Locking: [Locker.Do], which acquires a lock, calls a function and releases the lock, or
+//     [Locker.Acquire], [Locker.TryAcquire] and [Lease.Release].
+//   - While holding a lock: [Lease.Context] and [Lease.Token].
+//   - Options: [Wait], [TTL], [MaxTTL] and [Log].
+//   - Errors: [ErrHeld], [ErrNoQuorum] and [ErrLost].
+//
 // # Getting started
 //
 // This code takes a lock on three Redis servers. The package redisstore is in the module
@@ -21,16 +30,10 @@
 //	}
 //	defer locks.Close(context.Background())
 //
-//	lease, err := locks.Acquire(ctx, "report", quorum.Wait(5*time.Second))
-//	if errors.Is(err, quorum.ErrHeld) {
-//		return nil // another owner still holds the lock
-//	} else if err != nil {
-//		return err // for example, too few servers are available
-//	}
-//	defer lease.Release(ctx)
-//
-//	// The lease is renewed in the background. Its context is canceled if the lock is lost.
-//	return writeReport(lease.Context(), lease.Token())
+//	return locks.Do(ctx, "report", func(ctx context.Context, lease *quorum.Lease) error {
+//		// The lease is renewed in the background, and ctx is canceled if the lock is lost.
+//		return writeReport(ctx, lease.Token())
+//	}, quorum.Wait(5*time.Second))
 //
 // New servers grant no locks for a minute. To skip that wait, run the command quorum init or call
 // [Locker.Init] once, when you provision them.
@@ -38,16 +41,7 @@
 // To use your own go-redis clients, pass each to redisstore.New and group the stores with [Combine].
 // A single store can be passed to [New] directly.
 //
-// # Finding your way
-//
-// Most programs need only these names:
-//
-//   - Setup: [Open] or [Combine], [New] and [Locker.Close].
-//   - Locking: [Locker.Do], which acquires a lock, calls a function and releases the lock, or
-//     [Locker.Acquire], [Locker.TryAcquire] and [Lease.Release].
-//   - While holding a lock: [Lease.Context] and [Lease.Token].
-//   - Options: [Wait], [TTL], [MaxTTL] and [Log].
-//   - Errors: [ErrHeld], [ErrNoQuorum] and [ErrLost].
+// # Other names
 //
 // The other primitives are read locks ([Shared]), locks on several keys ([Locker.AcquireAll]),
 // semaphores ([Locker.Slots]), leader election ([Locker.Elect]) and jobs that run once per period
@@ -76,8 +70,8 @@
 // server does not vote for [MaxTTL] after a restart or a failover, so if it is the only store,
 // locking pauses for that long. MaxTTL is one minute by default, and no TTL may exceed it.
 //
-// If every store has a queue (see [Limits]), processes are served in FIFO order, with the rare
-// exceptions that docs/design/edge-cases.md lists under "Overtaken waiters".
+// If every store has a queue (see [Limits]), processes are served in FIFO order, with rare
+// exceptions, such as a waiter that misses its turn because a notification was lost.
 //
 // Each Acquire is a separate owner, even within one process. Locks are not reentrant:
 // acquiring a lock with the context of the lease that holds it fails immediately.

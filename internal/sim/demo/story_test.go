@@ -67,18 +67,18 @@ func tell(t *testing.T, a alteration) string {
 	return withoutTokens(out.String())
 }
 
-func TestStoryIsShortAndContainsTheExcerptInTheREADME(t *testing.T) {
+func TestStoryIsShortAndContainsTheExcerptInTheTutorial(t *testing.T) {
 	story := tell(t, alteration{})
 	if regexp.MustCompile(`.{81}|[\r\x1b]`).MatchString(story) || strings.Count(story, "\n") > 35 {
 		t.Errorf("want at most 35 plain lines of 80 columns, got:\n%s", story)
 	}
-	readme, err := os.ReadFile("../../../README.md")
+	tutorial, err := os.ReadFile("../../../docs/getting-started.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	excerpt := regexp.MustCompile("(?s)```text\n(.+?)```").FindStringSubmatch(withoutTokens(string(readme)))
+	excerpt := regexp.MustCompile("(?s)```text\n(.+?)```").FindStringSubmatch(withoutTokens(string(tutorial)))
 	if excerpt == nil || !strings.Contains(story, excerpt[1]) {
-		t.Errorf("README.md has no excerpt of:\n%s", story)
+		t.Errorf("docs/getting-started.md has no excerpt of:\n%s", story)
 	}
 }
 
