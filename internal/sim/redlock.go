@@ -4,6 +4,11 @@ import "github.com/quorumlock/quorum/internal/protocol/core"
 
 // The bugs that together turn the protocol into Redlock, as the Redis documentation describes it.
 // The state machines still compute tokens, but no decision depends on them.
+//
+// A renewal extends only votes that still exist, and there are no tombstones or delayed restarts. The model
+// keeps quorum's timeouts, retry delays, automatic renewal and repeated releases, and lets an attempt replace
+// the vote of an earlier attempt of the same acquisition. The simulated resource does not implement the
+// compare-and-set on the lock's random value that antirez proposes instead of fencing.
 const (
 	RedlockBugs   = core.BugNoWriteBack | core.BugResponseNotCompared | core.BugLateGrantKept
 	RedlockMutant = Redlock | ForgetsUnseen | RollbackUndetected | NoTombstones | TwinsUndetected

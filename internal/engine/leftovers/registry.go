@@ -6,6 +6,10 @@
 // takes over until the votes have expired. A store rejects other attempts on the key in the meantime,
 // so an attempt asks the Registry whether it may have met such a vote, and waits for its removal.
 //
+// A vote is left to expire if it does not block the lock after ReleaseLimit, if the Locker has been
+// closed or has completed a membership change, if too many releases are waiting for its store, or if
+// its lease came from Resume.
+//
 // No operation scans the releases of other keys.
 package leftovers
 

@@ -19,4 +19,25 @@
 //     waiters would dominate the CPU cost of a handoff.
 //   - A waiter whose turn has come in too few stores waits 20 ms before querying the others,
 //     because their notifications are usually in flight.
+//
+// # Exceptions to FIFO order
+//
+// A later client can acquire the lock first in these cases:
+//
+//   - The waiter was not notified and missed its turn. It gets another at the next release.
+//   - The waiter is behind a connection pooler, and its Locker has just held the key.
+//   - A store lacks its copy of the queue, or the waiter could not reach enough stores during its turn.
+//   - The other client used Force.
+//   - Another goroutine of the same Locker acquired the lock less than 20 ms ago, so the waiter has not joined the
+//     queues yet.
+//   - On Consul, MySQL, MongoDB and DynamoDB, joining the queue conflicted with other writes and had to be retried.
+//     If a long queue forms meanwhile on Consul, the waiter is placed behind its first six.
+//   - The clients wait for a semaphore, and one of them bypasses the queue.
+//
+// # Crashed waiters
+//
+// Redis skips a crashed waiter immediately, because its subscription is gone. Other stores cannot detect a crash,
+// and none can detect a pause. The next live waiter is then delayed by about a second, plus one turn for each
+// unresponsive waiter ahead of it, or by a few seconds on Consul. While readers hold the key, a crashed writer gets
+// no turn, so it blocks new readers until its entry expires, even on Redis.
 package waiters

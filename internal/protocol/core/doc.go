@@ -164,6 +164,32 @@
 // quorum, where no delayed request can restore it. The first process therefore requests its missing votes
 // before it detaches the lease; see [Lease.Backfill].
 //
+// # Terms
+//
+// The glossary in docs/design/README.md has the terms for users. Others are defined in the file that
+// uses them: arbiter (arbiter.go); backfill, challenge, repair, unproven vote and witness (repair.go);
+// linger (linger.go); ticket (queue.go); ceiling, claim and step (recovery.go); bridge, joint set,
+// marker, move and position (follow.go); run, serve, stage and survey (set_change.go); and commit,
+// open, readmit and stamp (set_change_rules.go). Package internal/engine/roster defines page and
+// superseded. These terms occur throughout:
+//
+//   - A member is a direct child of a set, and a leaf is a single store at any depth. A twin is a store
+//     that is the same server as another.
+//   - A store's record is its own state: its quarantine, high-water mark and fingerprints. An empty
+//     store binds to the first fingerprint that it receives.
+//   - A store is behind if the others record that it missed a change, and foreign if it serves an
+//     unrelated set. A retirement record is a lock value that proves that a set is out of use.
+//   - A floor is the lowest token that a request accepts. A raise increases a vote's token, or a
+//     store's high-water mark, which ends its quarantine.
+//   - To hedge is to contact a further store because one is slow. To entomb is to leave a tombstone.
+//   - A losing attempt concedes by releasing its votes, or yields by exchanging them for a place in the
+//     queue.
+//   - A parked waiter stays inside its process until it is admitted to contact the stores.
+//   - A round is one extension of all votes of a lease, and a notice is a transition that a machine
+//     reports.
+//   - A provisional lease has been acquired but not yet given to the caller. A step of a call is one of
+//     the acquisitions that make up a call such as AcquireAll.
+//
 // # Reading the code
 //
 // Start with [Quorum] in quorum.go and the phases in acquire.go. Per-store state is in member.go, and

@@ -47,6 +47,7 @@ const (
 	// to the remaining members, and to confirm the token.
 	nestedRoundTrips = 3
 	// preferredBy is how much slower a preferred store may be before it counts as slow or distant.
+	// Load that slows a cheap store would overwhelm the costlier one that replaced it.
 	preferredBy = 80 * time.Millisecond
 	// An unhealthy store is probed after probeMin. The interval doubles with each failure, up to probeMax.
 	probeMin = 100 * time.Millisecond

@@ -15,6 +15,14 @@ import (
 // for example with Force. The vote is therefore unproven until a round of renewals has ruled out a later holder. A
 // challenge is a response that suggests one, and a witness is a store from which it has removed our vote. "Repairs" in
 // the package comment has the safety argument.
+//
+// A vote that a crashed client has left in a store can outlast the lease, and keep it from adding its own. Until the
+// lease has that vote, it tolerates one fewer store failure.
+//
+// A nested CombinedStore votes with just a quorum of its stores. Its other stores vote only at the first renewal, not
+// after 200 ms. One whose counter exceeds the token of the nested set's vote never votes, so a single failure can then
+// cost the vote of the whole nested set. An outer set of at least three nested sets tolerates that, and the Zones
+// strategy avoids it.
 
 const (
 	// backfillDelay is the time from the start of an attempt to its backfill: the requests to the stores

@@ -16,6 +16,11 @@ import (
 //   - At that instant, the votes that the winner lacks are free, so its backfill obtains them.
 //
 // The instant does not limit the retries of an attempt that no quorum has rejected.
+//
+// A split can still leave no winner if releases are very slow, if a store hangs, or if the clients use different TTLs and
+// misjudge the age of a vote. Contenders that wait for a hung store keep their votes, which blocks the key for up to
+// CallLimit. Of the other orders, InOrder has a winner if all stores are available, FirstThenRest if all clients reach
+// all stores, and AllAtOnce unless the votes split at every try.
 
 // splitEnd returns the instant by which the losers of a split vote have given up. It allows for at least
 // one retry: three round trips to a quorum, a pause and some slack.
