@@ -11,10 +11,10 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "update the expected outcomes in testdata")
 
-// The section on failure modes in docs/design/guarantees.md must name every scenario, and no other. It may leave
+// The section on failure modes in testdata/README.md must name every scenario, and no other. It may leave
 // out those that are meant to fail.
-func TestSafetyPageListsEveryScenario(t *testing.T) {
-	text, err := os.ReadFile("../../docs/design/guarantees.md")
+func TestReadmeListsEveryScenario(t *testing.T) {
+	text, err := os.ReadFile("testdata/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestSafetyPageListsEveryScenario(t *testing.T) {
 	for _, m := range regexp.MustCompile("`([a-z]+(-[a-z]+)+)`").FindAllStringSubmatch(chapter, -1) {
 		named = append(named, m[1])
 		if !slices.Contains(Scenarios(), m[1]) {
-			t.Errorf("docs/design/guarantees.md mentions unknown scenario %s", m[1])
+			t.Errorf("testdata/README.md mentions unknown scenario %s", m[1])
 		}
 	}
 	for _, name := range Scenarios() {
@@ -33,7 +33,7 @@ func TestSafetyPageListsEveryScenario(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(s.Breaks) == 0 && !slices.Contains(named, name) {
-			t.Errorf("docs/design/guarantees.md does not mention scenario %s", name)
+			t.Errorf("testdata/README.md does not mention scenario %s", name)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func TestExhaustive(t *testing.T) {
 				t.Fatal(s.trace(violation))
 			}
 			if truncated && *deep == 0 && limit == soakStateLimit {
-				t.Errorf("the scope has more than %d states, but docs/design/guarantees.md claims that the search is complete", limit)
+				t.Errorf("the scope has more than %d states, but internal/sim/testdata/README.md claims that the search is complete", limit)
 			}
 			t.Logf("%d states in %v, complete %v", states, time.Since(start).Round(time.Second), !truncated)
 		})
