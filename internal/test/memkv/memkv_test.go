@@ -78,10 +78,14 @@ func TestGuideShowsThisCode(t *testing.T) {
 		}
 		return string(text)
 	}
-	guide, tests := read("../../../docs/stores/writing-a-backend.md"), read("memkv_test.go")
-	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(guide, -1) {
-		if code := block[1]; !strings.Contains(tests, code) {
-			t.Errorf("docs/stores/writing-a-backend.md has code that is not tested here:\n%s", code)
+	guide, tests := read("../../../stores/kvstore/doc.go"), read("memkv_test.go")
+	blocks := regexp.MustCompile(`(?m)(^//\t.*\n)+`).FindAllString(guide, -1)
+	if len(blocks) == 0 {
+		t.Error("stores/kvstore/doc.go has no code")
+	}
+	for _, block := range blocks {
+		if code := strings.ReplaceAll(block, "//\t", ""); !strings.Contains(tests, code) {
+			t.Errorf("stores/kvstore/doc.go has code that is not tested here:\n%s", code)
 		}
 	}
 }
