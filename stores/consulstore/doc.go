@@ -71,6 +71,10 @@
 // If the agent reports that a server has failed, or the connection to the agent is lost,
 // a call starts over, up to twice. At most one of its transactions takes effect.
 //
+// An agent sends all requests to one server, and switches only after an error or when gossip
+// declares the server dead. A server without a leader returns an error only after
+// rpc_hold_timeout, 7 s by default. Renewals are blocked meanwhile.
+//
 // After a timeout, a reset or a server error, the store stops using the client's idle
 // connections, because the network may have dropped them or the address may have
 // moved to another agent. Requests in flight are left to finish, with one exception:

@@ -20,4 +20,22 @@
 // while it is in use. It grants nothing on a description that is more than 30 seconds old. A global
 // table or a wrong key schema fails with [quorum.ErrUnsupported]. A table that was recreated or
 // restored under the same name has a new table ID, which starts a quarantine.
+//
+// A global table is rejected even if it has only one region or multi-Region strong consistency, so use
+// AWS::DynamoDB::Table in CloudFormation. Tables in one region can fail together, so put the tables of a
+// set in different regions.
+//
+// # Requests
+//
+// An item with one holder is smaller than 1 KB, so each GetItem costs one read unit, and each PutItem one
+// write unit, even if its condition fails. Further holders and waiters enlarge the item.
+//
+// An acquisition or a renewal takes a PutItem and a GetItem, and a release takes a PutItem. A new client
+// first adds two GetItems and a DescribeTable. A key that another client used last adds two GetItems and a
+// PutItem. If the client's estimate of the server's time is too early, it repeats the write and the read.
+// The Date header is rounded down, so that happens in about half of the calls that follow a pause of a
+// second or more.
+//
+// Each pass of the cleanup scans the table twice, and spends one write unit for each page and for each
+// deleted lock. DescribeTable counts toward the control plane's limit of 2,500 requests per second.
 package dynamostore

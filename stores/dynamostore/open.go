@@ -43,7 +43,9 @@ var maxIdle = 90 * time.Second
 //   - cacert, cert, key: the PEM files of a certificate authority, a client certificate and its key
 //
 // Credentials come from the SDK's default chain. The SDK's configuration is loaded when a DSN is
-// opened, and credentials are retrieved by the first request.
+// opened, and credentials are retrieved by the first request. The endpoint and the PEM files do not apply
+// to the services that issue credentials. With create, a client that has the wrong region or account
+// creates a second table.
 func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"dynamodb"}, Open: open, Name: nameOf}
 }

@@ -168,7 +168,7 @@ func testCredentialFailures(t *testing.T, server *testserver.DynaliteServer) {
 }
 
 // On a slow machine the store reads instead of estimating the time, so the count is repeated.
-// The requests are exact, because docs/stores/dynamodb.md lists them.
+// The requests are exact, because the package documentation and docs/stores/dynamodb.md list them.
 func TestRequestsPerLock(t *testing.T) {
 	server := testserver.Dynalite(t)
 	acceptance.Await(t, "the documented requests", func() bool {

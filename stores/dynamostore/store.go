@@ -29,7 +29,8 @@ type Store struct {
 //
 // For its own requests, the store disables endpoint discovery and replaces the client's retry policy,
 // because a write must be sent only once. The client's HTTPClient and middleware must not resend
-// requests either.
+// requests either. If its credentials come from a service such as STS, give its AWS configuration an
+// HTTP client with a timeout. The SDK sets none, so one stalled request for credentials would block all calls.
 func New(name string, client *dynamodb.Client, table string) (*Store, error) {
 	if client == nil {
 		return nil, fmt.Errorf("%w: dynamodb store %s has no client", quorum.ErrInvalidOption, name)

@@ -25,9 +25,12 @@
 // times a vote exactly, with a local clock that includes system suspend, so a lock is never free early.
 // The countdown continues across attempts of the same Locker. If the holder's timestamp is more than its
 // TTL old, the rejection has [quorum.RefusedError.Overdue] set, and even TryAcquire waits for the countdown.
+// If the holder's clock is behind, a single attempt may therefore return ErrHeld only after the next renewal.
+// If it is ahead, single attempts notice a crash that much later.
 //
 // A client detects data loss by a record that is missing or was created again, or by resource versions
-// that have decreased.
+// that have decreased. It therefore misses a restore of etcd that raises the revision, or whose revision
+// catches up unobserved, and a restore of Leases that overwrites them in place or keeps the record.
 //
 // The network may drop a connection silently, or the address may move to another API server. After
 // a timeout the store replaces connections that have been silent since the request, and after a

@@ -33,9 +33,11 @@ import (
 //   - prefix: see [Prefix]
 //
 // After an authentication or connection failure, the store reads the credentials and the CA again,
-// so they can be rotated while a lock is held.
+// so they can be rotated while a lock is held. It keeps the context with which it started, and
+// ignores an edited kubeconfig that names a different server, proxy or TLS server name.
 //
-// Environment variables such as KUBECONFIG are ignored. [Store.Close] closes the connections.
+// Environment variables such as KUBECONFIG are ignored. [Store.Close] closes the connections, unless
+// client-go shares them within the process.
 //
 // The default name consists of the scheme, the namespace, the context if given, and the prefix
 // unless it is "quorum". Members in different clusters need explicit names.

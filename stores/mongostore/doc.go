@@ -19,5 +19,20 @@
 //     read confirms it.
 //   - The time and the epoch come from the primary, after the read. An election loses no data and
 //     keeps the epoch, but changes the clock; see [ClockSkew]. A forced reconfiguration can lose
-//     acknowledged writes, and changes the epoch.
+//     acknowledged writes, and changes the epoch. So does any reconfiguration that takes the
+//     configuration version to the next multiple of 10,000.
+//
+// If minSnapshotHistoryWindowInSeconds is below a few seconds, requests can fail with SnapshotTooOld. If
+// writeConcernMajorityJournalDefault is false, a read-only user may see a write that a crash later loses.
+//
+// # Requests
+//
+// Without conflicts, an acquisition or a renewal takes a write, a find and a hello, and a release takes
+// only the write. An inspection or a poll takes the same three requests, and writes the barrier document.
+// Each of these operations waits for one majority commit. Most polls within 100 ms of a three-request
+// operation take only a find.
+//
+// A client monitors each member over two connections, and opens up to 32 more to the primary. The driver
+// can ignore the primary of a rebuilt replica set, so a store from [Opener] replaces its client after
+// 20 s without a primary.
 package mongostore

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorum/stores/mongostore"
 )
 
-// The connections under load and Free follow the connections and requests in docs/stores/mongodb.md.
+// The connections under load and Free follow the connections and requests in the package documentation.
 func TestFootprint(t *testing.T) {
 	t.Parallel()
 	acceptance.Footprint{

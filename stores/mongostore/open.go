@@ -30,6 +30,8 @@ import (
 //   - collection, clock_skew: see [Collection] and [ClockSkew]
 //   - cacert, cert, key: PEM files that enable TLS, and are read again for each connection
 //
+// The driver's TLS parameters, such as tlsCAFile, are read only once, and cannot be combined with those three.
+//
 // Opening neither resolves names nor contacts a server. The default name consists of the scheme,
 // the sorted hosts, the database and any non-default collection.
 func Opener() quorum.Opener {

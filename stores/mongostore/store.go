@@ -26,7 +26,8 @@ func Collection(name string) Option { return func(d *driver) { d.collection = na
 
 // ClockSkew bounds the difference between the clocks of the members that can become primary. The
 // default is 500 ms. Locks and quarantines last that much longer. If the clocks differ by more, two
-// leases can overlap after an election. All clients of a store must use the same value.
+// leases can overlap after an election. All clients of a store must use the same value. With one
+// member, 0 is safe.
 func ClockSkew(limit time.Duration) Option { return func(d *driver) { d.skew = limit } }
 
 // New returns a store in a database. All clients of the store must use the same name. New performs

@@ -57,7 +57,7 @@ func TestOneMember(t *testing.T) {
 	}
 }
 
-// The requests are exact, because docs/stores/mongodb.md lists them.
+// The requests are exact, because the package documentation lists them.
 func testRequestsPerLock(t *testing.T, server *testserver.MongoDB) {
 	var log commandLog
 	c := unused(t, connect(t, server.DSN(), log.option()))

@@ -144,7 +144,7 @@ var databaseFaults = []fault{
 	}),
 	{
 		name: "MongoDB set loses its data", kinds: []string{"mongodb"}, begin: stopMembers,
-		lingers: 20 * time.Second, // until the store replaces its client; see docs/stores/mongodb.md
+		lingers: 20 * time.Second, // until the store replaces its client; see package mongostore
 		end: func(w *cluster, _ episode) {
 			set := w.mongo()
 			for _, member := range set.Members {
