@@ -45,6 +45,9 @@ func New(ctx context.Context, c *cron.Cron, locks *quorum.Locker, logger cron.Lo
 // of when the process started. A job at a fixed hour runs once even if the clocks repeat that hour,
 // and when they change if they skip it. A machine whose time zone would repeat a run reports an error.
 //
+// Ticks that the scheduler drops, as with SkipIfStillRunning, are not reported. Calling the entry's Job.Run
+// does nothing if the process's last tick has completed; use [quorum.Locker.Do] for an additional run.
+//
 // Add waits up to 50 ms for [mw.RunningTick], and repeats it in the background until 15 seconds after
 // the scheduler has started. If another machine is running the current tick, a temporary entry
 // waits to take over.

@@ -43,7 +43,9 @@ var (
 // after the scheduler has started. If another machine is running the current tick, this one waits
 // to take over.
 //
-// A run that waits to take over from another machine counts towards WithLimitConcurrentJobs.
+// A run that waits to take over from another machine counts towards WithLimitConcurrentJobs. WithLimitedRuns,
+// WithIntervalFromCompletion and DurationRandomJob apply to each machine separately, so the job runs more
+// often with more machines. Ticks that gocron drops, as with WithSingletonMode, are not reported.
 //
 // A run delayed by WithLimitConcurrentJobs or WithSingletonMode counts as the most recent tick, so
 // a backlog results in one run. A run started by WithStartImmediately counts as the tick before
