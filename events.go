@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
-// EventKind identifies the type of an [Event]. docs/operations/monitoring.md explains how to respond to
+// EventKind identifies the type of an [Event]. docs/operations/monitoring.md lists the log level of
 // each kind.
 type EventKind uint8
 

@@ -69,7 +69,7 @@ func Zones() Strategy { return namedStrategy{rule: topology.Zones()} }
 
 // Joint combines two sets so that a lock needs a quorum of each. Its clients and those of either
 // set exclude each other, which allows membership changes while locks are held; see [Change].
-// Clients should use [Between], which also reconciles MaxTTL.
+// Clients should use [DuringChange], which also reconciles MaxTTL and moves held leases.
 //
 // Its members are the flattened stores of both sets, at most [MaxMembers]. If a name appears in
 // both, the old set's store is used.

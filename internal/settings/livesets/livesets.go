@@ -8,6 +8,10 @@
 //   - correcting or removing the new set, while the change has not begun or after it was abandoned
 //   - replacing the current set with the new one, once the change is opened
 //   - replacing the credentials of a store with others for the same server
+//
+// After a change is abandoned, a process that started at the stage joined must see that the stores have
+// returned to the old set before it accepts a different new set. If another change begins before that
+// process has reloaded its configuration, Reload can reject the edit, and you must restart the process.
 package livesets
 
 import (
