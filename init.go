@@ -29,6 +29,7 @@ import (
 // If the stores that respond all look new, Init gives up any lock values in the others.
 // Init fails after slightly more than MaxTTL if fewer than a quorum of stores respond, and after a
 // second if that is because servers refuse connections. Call it again to wait for servers to start.
+// If a quorum responds but cannot grant locks, Init fails after slightly more than three times MaxTTL.
 //
 // Init does not wait for a store that is unusable as configured, such as a Redis server that may
 // evict keys or a server that rejects the credentials. It fails immediately if the set is new, or

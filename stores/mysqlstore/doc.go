@@ -27,5 +27,14 @@
 //
 // A promoted replica may lack recent writes, so it is quarantined. So is a server that has
 // restarted, because a replica may have granted locks in the meantime. A table that was restored from a
-// dump is recognized by its creation time, and is also quarantined. See docs/stores/mysql.md.
+// dump is recognized by its creation time, and is also quarantined. On MariaDB, RENAME TABLE can change
+// that time too, and so can chown or chmod on the table's files. See docs/stores/mysql.md.
+//
+// # Requests
+//
+// An uncontended acquisition, renewal or release takes one round trip. Acquiring a key that another
+// client used last takes two, and a release takes four if the holder has not seen the first waiter.
+//
+// If new connections fail or hang, as after a password rotation, requests share the open ones. If the
+// load exceeds what those can serve, calls time out and leases can be lost.
 package mysqlstore

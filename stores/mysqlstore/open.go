@@ -31,7 +31,9 @@ import (
 //   - allow_volatile: see [AllowVolatile]
 //   - connection_limit: the most connections to open, if that is fewer than 16
 //
-// The DSNs of go-sql-driver, JDBC and common frameworks also work; see docs/stores/mysql.md.
+// The DSNs of go-sql-driver, JDBC and common frameworks also work; see docs/stores/mysql.md. Key
+// stores do not. Unlike in some clients, useSSL=true or a CA file without a mode means tls=true.
+// The mode REQUIRED means skip-verify.
 //
 // The store runs [Store.Setup] when a call finds the table missing, and opens up to 16 connections,
 // which Close closes. The default name consists of the scheme, address and database, and the table

@@ -21,7 +21,7 @@ import (
 )
 
 // A stall, a new connection or the cleanup adds a request, so each count is the lowest of several.
-// The counts are exact, because docs/stores/mysql.md guarantees them.
+// The counts are exact, because the package comment guarantees them.
 func TestRoundTripsPerLock(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *flavor) {
 		n := f.shared(t)

@@ -27,7 +27,8 @@ type Store struct {
 // The store leaves these unchanged, and sets only user variables whose names start with @quorum_.
 //
 // The store uses up to 16 connections at a time. Renewals wait for a free one, so use a separate
-// *sql.DB if the application can exhaust its pool.
+// *sql.DB if the application can exhaust its pool or leave a transaction open. That also keeps
+// multiStatements, which makes SQL injection more harmful, away from the application's queries.
 func New(name string, db *sql.DB, options ...Option) (*Store, error) {
 	if db == nil {
 		return nil, fmt.Errorf("%w: store %s: the *sql.DB is nil", quorum.ErrInvalidOption, name)

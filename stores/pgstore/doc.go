@@ -21,6 +21,11 @@
 // prepares statements only on direct connections. Above the isolation level read committed, it
 // retries serialization failures.
 //
+// If new logins fail or hang, calls share the open connections. That does not help behind a full pooler
+// in session mode, which accepts the login and stalls the first statement. With pgx, a call replaces a
+// connection that was closed while idle, and reconnects after half of its timeout if a gateway has dropped
+// it silently. A request that may have been sent is not repeated, and fails with an unknown outcome.
+//
 // Votes commit synchronously, even if synchronous_commit is off. Releases and queue entries
 // need not, because losing one in a crash only delays a waiter.
 //

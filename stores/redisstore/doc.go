@@ -37,9 +37,9 @@
 //
 // Votes expire by the server's clock, with microsecond resolution. The shortest TTL is 1 ms.
 // Acquire, Extend and Release each take one script call and one round trip. A new client first
-// reads INFO, and uploads the scripts only if the server lacks them. A client that may send a request
-// twice, because its MaxRetries is not -1, needs a tombstone for every release. WATCH is used only
-// with clients of custom types.
+// reads INFO, and uploads the scripts only if the server lacks them. Without SCRIPT LOAD, it uses EVAL.
+// A client that may send a request twice, because its MaxRetries is not -1, needs a tombstone for every
+// release. WATCH is used only with clients of custom types.
 //
 // Concurrent calls share round trips, and up to 64 of them share one script call. A batched
 // call that needs the full script, for example because the lock is held, takes a second round
