@@ -1,6 +1,3 @@
-// Command quorum runs a program while holding a named lock, and inspects locks. A lock is kept in
-// one store or in a quorum of independent stores.
-//
 // A subcommand starts in the file with its name, and a large one continues in files with that prefix.
 // These include the hidden subcommands that it starts, as in run_hold.go and acquire_renew.go. The
 // exceptions are demo and sim, which are the packages internal/sim/demo and internal/simulate.
@@ -12,6 +9,7 @@
 //   - reporter.go reports events, and causes.go and advice.go explain errors.
 //   - handle.go defines the handle that acquire prints for held and release.
 //   - watch.go monitors the stores for top and ui.
+
 package main
 
 import (

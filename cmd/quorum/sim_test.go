@@ -173,18 +173,18 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-// The example in docs/simulation.md behaves as documented.
+// The example in the package comment behaves as documented, and the comment lists every bug and fault.
 func TestSimRunsTheDocumentedScenario(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/simulation.md")
+	page, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	example := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(page)
+	example := regexp.MustCompile(`(?m)(?:^//\t.*\n)+`).Find(page)
 	if example == nil {
-		t.Fatal("docs/simulation.md has no example")
+		t.Fatal("doc.go has no example")
 	}
-	file := write(t, "scenario.yaml", string(example[1]))
+	file := write(t, "scenario.yaml", strings.ReplaceAll(string(example), "//\t", ""))
 	code, out, errs := call(t, "sim", "--file", file, "--seeds", "40", "--seed", "1")
 	if code != 0 || !regexp.MustCompile(`(?m)^faults +40 partition, 40 restart$`).MatchString(out) {
 		t.Errorf("exit code %d\n%s%s", code, out, errs)
@@ -203,13 +203,13 @@ func TestSimRunsTheDocumentedScenario(t *testing.T) {
 		t.Errorf("the page does not contain the scenario's title (error: %v):\n%.300s", err, text)
 	}
 	for _, name := range scenario.Mistakes() {
-		if !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/simulation.md does not mention %s", name)
+		if !strings.Contains(string(page), "\n//\t"+name+"  ") {
+			t.Errorf("doc.go does not list %s", name)
 		}
 	}
 	for _, kind := range scenario.Kinds() {
-		if !strings.Contains(string(page), "`"+kind+"`") {
-			t.Errorf("docs/simulation.md does not mention the fault %s", kind)
+		if !strings.Contains(string(page), "\n//\t"+kind+"  ") {
+			t.Errorf("doc.go does not list the fault %s", kind)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func overlapped(r *sim.Report) bool {
 	return slices.ContainsFunc(r.Violations, func(v sim.Violation) bool { return v.Checker == sim.Exclusion })
 }
 
-// damage names the worst that happened in the runs, in the words of the manual's table.
+// damage names the worst that happened in the runs, in the words of the table in cmd/quorum/doc.go.
 func damage(fenced bool, runs ...*sim.Report) string {
 	staleAccepted := func(r *sim.Report) bool {
 		return slices.ContainsFunc(r.Trace.Events, func(e sim.Event) bool { return e.What == sim.WriteDone && e.Fenced == fenced && e.Stale })
@@ -59,31 +59,36 @@ func traceText(t *testing.T, r *sim.Report) string {
 	return text.String()
 }
 
-// Each outcome in the manual's table holds for the run that is drawn, and for 20 seeds together.
+// Each outcome in the table of cmd/quorum/doc.go holds for the run that is drawn, and for 20 seeds together.
 func TestPublishedFailuresHaveTheDocumentedOutcomes(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../../docs/simulation.md")
+	doc, err := os.ReadFile("../../doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := regexp.MustCompile("(?m)^\\| `(\\S+)` \\| [^|]*\\]\\((http\\S+)\\) \\| (.+) \\| (.+) \\| (.+) \\|$").FindAllStringSubmatch(string(manual), -1)
-	if len(rows) != 7 {
-		t.Fatalf("the table has %d rows, want 7", len(rows))
+	const cell = `  +(\S+(?: \S+)*)` // two or more spaces separate the columns
+	rows := regexp.MustCompile(`(?m)^//\t([a-z-]+)`+cell+cell+cell+`$`).FindAllStringSubmatch(string(doc), -1)
+	links := map[string]string{}
+	for _, item := range regexp.MustCompile(`(?m)^//   - (\S+): .*\n// +(http\S+)$`).FindAllStringSubmatch(string(doc), -1) {
+		links[item[1]] = item[2]
+	}
+	if len(rows) != 7 || len(links) != 7 {
+		t.Fatalf("found %d rows and %d links, want 7 of each", len(rows), len(links))
 	}
 	for _, row := range rows {
-		name, link := row[1], row[2]
+		name, link := row[1], links[row[1]]
 		var single bool
-		row[3], single = strings.CutPrefix(row[3], "Single Redis lock: ")
+		row[2], single = strings.CutPrefix(row[2], "Single Redis lock: ")
 		if stores := mustParse(t, string(Source(name)), true).Config(false).Stores; single != (stores == 1) {
 			t.Errorf("%s has %d stores, but the table calls it a single Redis lock: %t", name, stores, single)
 		}
 		for _, column := range []struct {
 			name, want      string
 			redlock, fenced bool
-		}{{"Redlock", row[3], true, false}, {"quorum", row[4], false, false}, {"quorum with fencing", row[5], false, true}} {
+		}{{"Redlock", row[2], true, false}, {"quorum", row[3], false, false}, {"quorum with fencing", row[4], false, true}} {
 			f := mustParse(t, string(Source(name)), column.redlock)
 			if f.Link != link {
-				t.Errorf("%s links to %q, but the table links to %q", name, f.Link, link)
+				t.Errorf("%s links to %q, but the documentation links to %q", name, f.Link, link)
 			}
 			if drawn, all := damage(column.fenced, mustShow(t, f)), damage(column.fenced, twentySeeds(f)...); drawn != column.want || all != column.want {
 				t.Errorf("%s with %s: %q is drawn and 20 seeds give %q, want %q", name, column.name, drawn, all, column.want)

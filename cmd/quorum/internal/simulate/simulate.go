@@ -82,7 +82,7 @@ Exit codes:
 	f.IntVar(&c.jobs, "jobs", runtime.GOMAXPROCS(0), "number of seeds to run in parallel")
 	f.BoolVar(&c.trace, "trace", false, "run only --seed and print its events")
 	f.BoolVar(&c.json, "json", false, "print the summary and the violations as one JSON object")
-	f.StringVar(&c.file, "file", "", "scenario file to run; see docs/simulation.md")
+	f.StringVar(&c.file, "file", "", "scenario file to run; for the format, see go doc github.com/quorumlock/quorum/cmd/quorum@latest")
 	cmd.AddCommand(newExplain(), newSize())
 	return cmd
 }
