@@ -11,6 +11,17 @@
 // store must either have the same stores, strategy and max_ttl, or use separate prefixes, as on
 // redis-a above.
 //
+// ${NAME} and ${NAME:-default} in a value expand to a variable from the environment, or else from a
+// .env file next to the configuration file. A default cannot contain another variable. A password
+// that is substituted into a DSN is URL-escaped.
+//
+// Each line of .env is a comment or NAME=value, optionally after "export". A value in single quotes
+// is literal. In other values, $NAME and ${NAME} refer to an uppercase variable of an earlier line.
+// Any other reference is an error if the configuration uses that value.
+//
+// A file must be UTF-8. It can have 1 MiB, 10,000 keys of 256 bytes each, and 32 levels of nesting.
+// After expansion, a string can have 64 KiB, and all strings together 16 MiB.
+//
 // [Load] validates all settings. Its errors name the resource and field, and never contain a password.
 package config
 
@@ -48,6 +59,8 @@ type Set struct {
 // call override them. Use [quorum.Locker.Configure] for options that a file cannot express:
 //
 //	err := resource.Configure(quorum.Log(logger))
+//
+// A reload keeps such loggers and observers, but overwrites other options.
 type Resource struct {
 	*quorum.Locker
 	name  string
@@ -64,7 +77,7 @@ type resourceState struct {
 // Load reads a configuration file (.yaml, .yml, .json or .toml) and opens its resources. The
 // caller must close the Set. If path is empty, Load uses QUORUM_CONFIG or else
 // /etc/quorum/quorum.yaml if it exists, as the CLI does. Variables in environ, usually
-// os.Environ(), override the file.
+// os.Environ(), override the file unless they are empty.
 //
 // Top-level settings belong to [Default]. A resource without stores inherits them from Default,
 // which in turn inherits them from an enclosing `quorum run`, /etc/quorum/quorum.yaml or

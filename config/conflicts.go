@@ -11,7 +11,7 @@ import (
 
 // checkConflicts rejects resources that use the same store in different sets. A store accepts only
 // one combination of members, strategy and MaxTTL, so the second resource would fail on its first
-// acquisition.
+// acquisition. It misses a server that has two addresses.
 func checkConflicts(all map[string]*Settings, openers []quorum.Opener) error {
 	users := map[string]string{} // the first resource that uses a record
 	for _, name := range sortedKeys(all) {
