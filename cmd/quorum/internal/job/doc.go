@@ -16,8 +16,17 @@
 // that it keeps renewing while the child is suspended. If the lock is lost, it terminates the job
 // before another client can acquire the lock. It releases the lock at the end; the parent does not
 // wait for slow stores. The parent and the holder also stop the job if the other one dies, and the
-// parent does so if the holder is suspended; see [watchdog].
+// parent does so, without a SIGTERM, if the holder is suspended; see [watchdog]. Without the parent,
+// the holder cannot always find all descendants. In ps, the parent is quorum supervise and the holder
+// is quorum hold.
+//
+// A process that is forked just as a signal is forwarded can miss it. It then keeps the lock until it
+// exits or receives another signal.
 //
 // On Linux the parent adopts orphans, so every process of the job remains its descendant. On other
-// systems, orphans are found by their process group; see [group].
+// systems, orphans are found by their process group; see [group]. Without a controlling terminal, the
+// job has its own group, all of which is stopped. On a terminal, it shares the relay's group. Other
+// members, such as a pager, keep running, but every orphan that is younger than the job is stopped,
+// even if another command left it behind. An orphan that has left the group is not found, and does
+// not keep the lock.
 package job
