@@ -112,10 +112,13 @@ var imports = map[string]string{
 	"strconv": "strconv", "syscall": "syscall", "testing": "testing", "time": "time",
 }
 
+// isFile reports whether a Go block is a complete source file.
+func (b block) isFile() bool { return strings.HasPrefix(strings.TrimSpace(b.code), "package ") }
+
 // program turns a Go block into a source file. It returns the file's name and text, and how to
 // execute it: "run" or "test".
 func (b block) program() (name, text, how string, err error) {
-	if strings.HasPrefix(strings.TrimSpace(b.code), "package ") {
+	if b.isFile() {
 		return "main.go", b.code, "run", nil
 	}
 	var declarations, body string

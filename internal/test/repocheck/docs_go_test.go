@@ -17,7 +17,8 @@ import (
 // Every Go block in README.md and docs/, and the example in the package overview, is turned into a
 // program, vetted and run:
 //
-//   - A block that starts with a package clause is a complete file.
+//   - A block that starts with a package clause is a complete file. If it includes a file, that
+//     file declares Drive in package page, which runs instead and calls the block's main as Main.
 //   - A block of declarations gets a package clause and imports. It runs under go test if it
 //     declares a test.
 //   - A block of statements becomes the body of a function that takes ctx and returns an error. It
@@ -58,14 +59,19 @@ func TestDocumentedGoBlocksRun(t *testing.T) {
 			continue
 		}
 		dir := fmt.Sprintf("%s_line%d", strings.NewReplacer("/", "_", "-", "_", ".md", "", ".go", "").Replace(b.file), b.line)
+		entry, driver := "Main", ""
+		if b.isFile() && len(b.hidden) > 0 {
+			entry, driver = "Drive", withServers(t, strings.Join(b.hidden, "\n"))
+			files[dir+"/driver.go"] = driver
+		}
 		if how == "run" {
 			text = strings.NewReplacer("package main\n", "package page\n", "func main()", "func Main()").Replace(text)
 			imports += fmt.Sprintf("import %s \"example.com/pages/%[1]s\"\n", dir)
-			cases += fmt.Sprintf("\tcase %q:\n\t\t%[1]s.Main()\n", dir)
+			cases += fmt.Sprintf("\tcase %q:\n\t\t%[1]s.%s()\n", dir, entry)
 		}
 		text = withServers(t, text)
 		if b.initialized {
-			dsns := regexp.MustCompile(`redis://[^"]+`).FindAllString(text, -1)
+			dsns := regexp.MustCompile(`redis://[^"]+`).FindAllString(text+driver, -1)
 			runShell(t, buildCommand(t), fmt.Sprintf("QUORUM_STORES=%q quorum init --yes", strings.Join(dsns, " ")))
 		}
 		files[dir+"/"+name] = text
