@@ -40,6 +40,14 @@ func TestAdministrativeCommandsHonorCallLimit(t *testing.T) {
 	run(t, set, "change", "--call-limit=20s", "--new-store=redis://"+testserver.Redis(t).Addr, "joining").expect(0)
 }
 
+func TestHelpShowsNoEmptyDefault(t *testing.T) {
+	for _, cmd := range newRoot().Commands() {
+		if usage := cmd.Flags().FlagUsages(); strings.Contains(usage, "(default )") || strings.Contains(usage, "(default 0s)") {
+			t.Errorf("the help of quorum %s shows an empty default:\n%s", cmd.Name(), usage)
+		}
+	}
+}
+
 func TestEveryCommandWithStoresHasCallLimit(t *testing.T) {
 	for _, cmd := range newRoot().Commands() {
 		if cmd.Flags().Lookup("store") != nil && cmd.Flags().Lookup("call-limit") == nil {

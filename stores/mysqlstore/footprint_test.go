@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorum/stores/mysqlstore"
 )
 
-// Slots, Loaded, After and Free follow the connections and round trips in docs/stores/mysql.md.
+// Slots, Loaded, After and Free follow the connections in docs/stores/mysql.md and the round trips in the package comment.
 func TestFootprint(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *flavor) {
 		server := f.shared(t)

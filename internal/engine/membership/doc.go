@@ -55,10 +55,6 @@
 // A delayed request from a change that you have already abandoned or reversed makes that change appear to be in
 // progress.
 //
-// A process that started at joined must see the stores return to the old set before it accepts a different new set.
-// If another change begins before that process has reloaded its configuration, Reload can reject the edit, and you
-// must restart the process.
-//
 // # Cases that assumption A12 excludes
 //
 // An outdated client is one that still uses only the old set. These cases can break the guarantees in
