@@ -126,10 +126,6 @@ func subcommandFlag(root *cobra.Command, arg string) (flag *pflag.Flag, hasValue
 func refineFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		switch {
-		case f.Value.Type() == "duration":
-			if f.DefValue == "0s" {
-				f.DefValue = "" // keeps a zero default out of the help text
-			}
 		case f.Name == "label":
 			f.Value = labelFlag{f.Value}
 		case f.Name == "order":

@@ -119,11 +119,7 @@ func (f *Flags) apply(flags *pflag.FlagSet, names []string) error {
 	}
 	for name := range f.from { // reset the values of the previous read
 		flag := flags.Lookup(name)
-		value := flag.DefValue
-		if flag.Value.Type() == "duration" {
-			value = cmp.Or(value, "0") // a zero default is hidden from the help text
-		}
-		if err := flag.Value.Set(value); err != nil {
+		if err := flag.Value.Set(flag.DefValue); err != nil {
 			return err
 		}
 	}
