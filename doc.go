@@ -57,8 +57,8 @@
 //
 // # Guarantees and limits
 //
-// The fencing tokens of a key increase monotonically regardless of clocks, pauses and network
-// faults, as long as a quorum of stores keeps its data. After a larger loss, this depends on the
+// The fencing tokens of a key increase monotonically regardless of pauses, network faults and almost all
+// clock faults, as long as a quorum of stores keeps its data. After a larger loss, this depends on the
 // servers' clocks. A store that may have lost data does not vote until it is safe to do so.
 //
 // At most one owner at a time believes that it holds an exclusive lock, provided that the clock

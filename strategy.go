@@ -22,6 +22,9 @@ const MaxMembers = core.MaxMembers
 // [Combine] evaluates the strategy for every possible set of votes, caches the results, and
 // rejects a strategy that violates a rule. Met is never called during an acquisition, so it cannot
 // panic, block or give inconsistent results there.
+//
+// If a strategy depends on the positions of the stores, all clients must list them in the same order, or the stores reject
+// them with [ErrMismatch].
 type Strategy interface {
 	// String describes the rule and its parameters. It is part of the set's fingerprint, so
 	// different rules must return different strings.
