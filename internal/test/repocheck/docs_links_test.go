@@ -125,3 +125,21 @@ func hasHeading(text, anchor string) bool {
 	}
 	return false
 }
+
+// CONTRIBUTING.md states these rules.
+func TestManualIsShortAndDoesNotLinkIntoInternal(t *testing.T) {
+	const limit = 27000
+	internalLink, words := regexp.MustCompile(`\]\([^):]*internal/[^)]*\)`), 0
+	for page, text := range prose(t) {
+		if page != "README.md" && !strings.HasPrefix(page, "docs/") {
+			continue
+		}
+		words += len(strings.Fields(text))
+		if link := internalLink.FindString(text); link != "" {
+			t.Errorf("%s links to %s, which is not meant for users", page, link[1:])
+		}
+	}
+	if words > limit {
+		t.Errorf("README.md and docs have %d words, want at most %d: move details to package comments", words, limit)
+	}
+}
