@@ -25,9 +25,8 @@
 // frees all locks, and fencing tokens continue to increase.
 //
 // Each call is one transaction. In WAL mode, which Open selects for a new file, only about one
-// call every five minutes waits for the disk. Acquiring and releasing a lock takes about 0.5 ms of
-// CPU time, for a total of about 1,800 locks per second across all processes. In other journal
-// modes, every call syncs several times and waits for readers.
+// call every five minutes waits for the disk. In other journal modes, every call syncs several
+// times and waits for readers.
 //
 // Waiters are served in arrival order. A waiter in another process polls the lock's row at a tenth
 // of the time since its last change, from 5 ms to 250 ms.
