@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/hashicorp/consul/api v1.35.0
-	github.com/quorumlock/quorum v0.0.0-20270109021542-05a1afa110ac
+	github.com/quorumlock/quorum v0.0.0-20270109062828-d68a0f2be77d
 )
 
 require (

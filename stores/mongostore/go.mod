@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/mongostore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270109021542-05a1afa110ac
+	github.com/quorumlock/quorum v0.0.0-20270109062828-d68a0f2be77d
 	go.mongodb.org/mongo-driver/v2 v2.11.0
 )
 
