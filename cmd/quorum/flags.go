@@ -125,10 +125,10 @@ func subcommandFlag(root *cobra.Command, arg string) (flag *pflag.Flag, hasValue
 // subcommands.
 func refineFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		switch {
-		case f.Name == "label":
+		switch f.Name {
+		case "label":
 			f.Value = labelFlag{f.Value}
-		case f.Name == "order":
+		case "order":
 			orders := strings.Split(strings.Replace(scenario.OrderNames, " or ", ", ", 1), ", ")
 			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(orders, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 		}

@@ -221,7 +221,7 @@ func pages(t *testing.T) []block {
 	texts := prose(t)
 	var all []block
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
-		if name != "README.md" && !strings.HasPrefix(name, "docs/") {
+		if !isManualPage(name) {
 			continue
 		}
 		found, err := blocks(name, texts[name])

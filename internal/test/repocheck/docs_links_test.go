@@ -28,6 +28,8 @@ func prose(t *testing.T) map[string]string {
 	return all
 }
 
+func isManualPage(name string) bool { return name == "README.md" || strings.HasPrefix(name, "docs/") }
+
 // Every test that a page cites must exist.
 func TestCitedTestsExist(t *testing.T) {
 	have := map[string]bool{}
@@ -131,7 +133,7 @@ func TestManualIsShortAndDoesNotLinkIntoInternal(t *testing.T) {
 	const limit = 27000
 	internalLink, words := regexp.MustCompile(`\]\([^):]*internal/[^)]*\)`), 0
 	for page, text := range prose(t) {
-		if page != "README.md" && !strings.HasPrefix(page, "docs/") {
+		if !isManualPage(page) {
 			continue
 		}
 		words += len(strings.Fields(text))
