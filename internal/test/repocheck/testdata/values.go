@@ -34,8 +34,7 @@ var openers = []quorum.Opener{
 }
 
 func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+	ctx := context.Background() // the test ends a program that hangs
 	store, err := quorum.Open(ctx, os.Args[1:2], openers...)
 	if err != nil {
 		log.Fatal(err)
