@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 	"github.com/quorumlock/quorum/stores/pgstore"
@@ -61,14 +62,7 @@ func initialize(t *testing.T, dsns ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks, err := quorum.New(stores)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer locks.Close(t.Context())
-	if err := locks.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, acceptance.Locker(t, stores))
 }
 
 // process is a running example.

@@ -91,9 +91,7 @@ func TestSetSurvivesOneServer(t *testing.T) {
 	t.Parallel()
 	s := newSet(t)
 	l := locker(t, s.store, patient...)
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	lease := mustLock(t, l, "k")
 	everywhere := func() bool {
 		status, err := l.Inspect(t.Context(), "k")
@@ -134,9 +132,7 @@ func TestMutualExclusionUnderNetworkFaults(t *testing.T) {
 	t.Parallel()
 	s := newSet(t)
 	l := locker(t, s.store, tolerant...)
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	var mu sync.Mutex
 	calls := 0
 	every := func(n int) func(storetest.Call) bool {

@@ -159,9 +159,7 @@ func TestMinTTLBelowServerMinimumIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	lease, err := l.Acquire(t.Context(), "k")
 	if err != nil {
 		t.Fatal(err)

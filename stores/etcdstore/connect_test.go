@@ -26,9 +26,7 @@ func TestSlowConnectionIsNotContention(t *testing.T) {
 	open := func(addr string, options ...quorum.Option) *quorum.Locker {
 		return acceptance.Locker(t, store(t, clientOf(t, clientv3.Config{Endpoints: []string{addr}})), options...)
 	}
-	if err := open(node.Addr).Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, open(node.Addr))
 	acceptance.ColdStart{
 		Open: func(options ...quorum.Option) *quorum.Locker { return open(p.Addr, options...) },
 		Slow: p.DelayFirstResponse, ReusesLateConn: true,

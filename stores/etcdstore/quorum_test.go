@@ -68,9 +68,7 @@ func clusters(t *testing.T) (nodes []*testserver.EtcdNode, addrs []string, l *qu
 		nodes, addrs = append(nodes, n), append(addrs, n.Addr)
 	}
 	l, faulty = locker(t, addrs)
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	return nodes, addrs, l, faulty
 }
 

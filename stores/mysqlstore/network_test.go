@@ -12,7 +12,6 @@ import (
 	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/mysqlstore"
-	"github.com/quorumlock/quorum/storetest"
 )
 
 func TestStaleIdleConnectionsCostNoWrite(t *testing.T) {
@@ -51,7 +50,7 @@ func TestFullServerNamesItsLimit(t *testing.T) {
 
 func TestDistantSimultaneousWaitersSeeNoOutage(t *testing.T) {
 	n, table := mariaDB.shared(t), newName()
-	storetest.NewLocker(t, open(t, at(n.Addr, table))) // initializes the table
+	acceptance.Initialize(t, acceptance.Locker(t, open(t, at(n.Addr, table))))
 	proxy := testserver.NewProxy(t, n.Addr)
 	proxy.Delay(10 * time.Millisecond)
 	work := func(context.Context, *quorum.Lease) error { time.Sleep(20 * time.Millisecond); return nil }

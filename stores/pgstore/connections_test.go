@@ -399,9 +399,7 @@ func TestCloseDoesNotWaitForAServerThatHangs(t *testing.T) {
 	t.Parallel()
 	p := testserver.NewProxy(t, shared(t).Addr)
 	l := opened(t, strings.Replace(shared(t).URL(), shared(t).Addr, p.Addr, 1)+"&schema="+newSchema())
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	acceptance.Acquire(t, l, "k")
 	p.Silence()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -434,12 +432,10 @@ func opened(t *testing.T, dsn string, options ...quorum.Option) *quorum.Locker {
 func TestSerializationFailuresAreRetried(t *testing.T) {
 	t.Parallel()
 	dsn := shared(t).URL() + "&name=a&default_transaction_isolation=serializable&schema=" + newSchema()
-	if err := opened(t, dsn).Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, opened(t, dsn))
 	failed := make(chan error, 6)
 	for range cap(failed) {
-		l := opened(t, dsn)
+		l := opened(t, dsn, acceptance.LongCallLimit)
 		go func() {
 			for range 20 {
 				lease, err := l.TryAcquire(t.Context(), "k")
@@ -496,19 +492,10 @@ func TestSlowConnectIsNotContention(t *testing.T) {
 	dsn := shared(t).URL() + "&name=a&schema=" + newSchema()
 	addr := shared(t).Addr
 	p := testserver.NewProxy(t, addr)
-	open := func(dsn string, options ...quorum.Option) *quorum.Locker {
-		set, err := quorum.Open(t.Context(), []string{dsn}, pgstore.Opener())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return acceptance.Locker(t, set, options...)
-	}
-	if err := open(dsn).Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, opened(t, dsn))
 	acceptance.ColdStart{
 		Open: func(options ...quorum.Option) *quorum.Locker {
-			return open(strings.Replace(dsn, addr, p.Addr, 1), options...)
+			return opened(t, strings.Replace(dsn, addr, p.Addr, 1), options...)
 		},
 		Slow:           p.DelayFirstResponse,
 		ReusesLateConn: true,

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -47,7 +46,7 @@ func TestSecondRoleReplacesTheFirstWhileALockIsHeld(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks := acceptance.Locker(t, stores, quorum.TTL(maxTTL), quorum.MaxTTL(maxTTL), quorum.CallLimit(10*time.Second))
+	locks := acceptance.Locker(t, stores, quorum.TTL(maxTTL), quorum.MaxTTL(maxTTL), acceptance.LongCallLimit)
 	if err := locks.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}

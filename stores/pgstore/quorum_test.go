@@ -108,9 +108,7 @@ func TestKilledHoldersLockExpires(t *testing.T) {
 	t.Setenv("QUORUM_HOLDER", shared(t).URL()+"&name=a&schema="+newSchema())
 	_, l := open()
 	defer func() { _ = l.Close(context.WithoutCancel(t.Context())) }()
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -43,9 +43,7 @@ func TestHighLatencyClientReconnects(t *testing.T) {
 			c := redis.NewClient(&options)
 			t.Cleanup(func() { _ = c.Close() })
 			l := acceptance.Locker(t, store(t, c), quorum.CallLimit(500*time.Millisecond))
-			if err := l.Init(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			acceptance.Initialize(t, l)
 			acceptance.Cycle(t, l, "before")
 			p.Delay(100 * time.Millisecond) // each way
 			p.DropExisting()
@@ -176,7 +174,7 @@ func TestOpenerSupportsSocketsAndPasswordlessUsers(t *testing.T) {
 	node := testserver.Redis(t, testserver.RedisConfig("unixsocket "+socket),
 		testserver.RedisConfig("user app on nopass ~* &* +@all"), testserver.RedisConfig("user default on >secret ~* &* +@all"))
 	for _, dsn := range []string{"redis://app@" + node.Addr + "?name=a", "unix://app@" + socket + "?name=a", "unix://:secret@" + socket + "?db=1"} {
-		l := opened(t, []string{dsn})
+		l := opened(t, []string{dsn}, acceptance.LongCallLimit)
 		if err := l.Init(t.Context()); err != nil {
 			t.Errorf("%s: %v", dsn, err)
 		}

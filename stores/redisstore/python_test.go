@@ -47,9 +47,7 @@ func redisSet(t *testing.T, options ...quorum.Option) (nodes []*testserver.Redis
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
-	if err := locks.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, locks)
 	return nodes, locks, dsns
 }
 

@@ -233,9 +233,7 @@ func TestLockSurvivesIdleDisconnects(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close(context.Background()) }()
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	lease, err := l.Acquire(t.Context(), "k")
 	if err != nil {
 		t.Fatal(err)

@@ -70,7 +70,7 @@ func TestOneFileCannotVoteTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := acceptance.Locker(t, both)
+	l := acceptance.Locker(t, both, acceptance.LongCallLimit)
 	if err := l.Check(t.Context()); err == nil || !strings.Contains(err.Error(), `"b" is the same server as "host"`) {
 		t.Errorf("Check = %v, want an error that names both stores", err)
 	}
@@ -90,9 +90,7 @@ func TestReadersAndWriters(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close(context.Background()) })
 		return l
 	}
-	if err := locker().Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, locker())
 	seed := acceptance.Seed(t)
 	stats, err := rwtest.Run(t.Context(), locker, 5, 3, soak.Brief(2000), time.Minute, seed)
 	t.Logf("%+v", stats)

@@ -334,9 +334,7 @@ func TestMutualExclusionWithLostResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close(context.WithoutCancel(t.Context())) }()
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	on = true
 	var section acceptance.CriticalSection
 	var wait sync.WaitGroup

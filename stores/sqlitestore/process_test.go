@@ -157,9 +157,7 @@ func TestKilledHoldersLockExpires(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close(context.WithoutCancel(t.Context())) }()
-	if err := l.Init(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	acceptance.Initialize(t, l)
 	cmd, out := start(t, "hold", path)
 	if text, err := bufio.NewReader(out).ReadString('\n'); text != "held\n" {
 		t.Fatalf("the holder printed %q (error %v)", text, err)
