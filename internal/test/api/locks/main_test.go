@@ -1,4 +1,0 @@
-package locks_test
-
-//suite:unit first
-//suite:race first

@@ -1,4 +1,0 @@
-package membership_test
-
-//suite:unit first
-//suite:race first

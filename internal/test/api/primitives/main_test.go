@@ -1,4 +1,0 @@
-package primitives_test
-
-//suite:unit first
-//suite:race first

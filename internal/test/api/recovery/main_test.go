@@ -1,4 +1,0 @@
-package recovery_test
-
-//suite:unit first
-//suite:race first

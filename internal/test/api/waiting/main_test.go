@@ -1,4 +1,0 @@
-package waiting_test
-
-//suite:unit first
-//suite:race first
