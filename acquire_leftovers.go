@@ -56,7 +56,7 @@ func (l *Lease) handOverLeftovers() {
 
 // rejectedCounter returns the counter in a store's latest rejection, or 0. The caller holds the driver's lock.
 func (l *Lease) rejectedCounter(store int) int64 {
-	if refused := (*RefusedError)(nil); errors.As(l.d.Last(store).Err, &refused) {
+	if refused, ok := errors.AsType[*RefusedError](l.d.Last(store).Err); ok {
 		return refused.Counter
 	}
 	return 0

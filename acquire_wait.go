@@ -159,7 +159,7 @@ func (l *Lease) emitWaiting(now clock.Instant, n core.Notice) {
 func (l *Lease) holder(now clock.Instant) (label string, left time.Duration) {
 	for i := range l.backend().set.members {
 		last := l.d.Last(i)
-		if refused := (*RefusedError)(nil); errors.As(last.Err, &refused) && refused.Outcome == OutcomeContended {
+		if refused, ok := errors.AsType[*RefusedError](last.Err); ok && refused.Outcome == OutcomeContended {
 			label, left = refused.Label, max(refused.Left-now.Sub(last.At), 0)
 		}
 	}

@@ -82,7 +82,7 @@ func (e *OpError) Error() string {
 func withoutExpiry(votes []Vote) []Vote {
 	votes = slices.Clone(votes)
 	for i, v := range votes {
-		if refused := (*RefusedError)(nil); errors.As(v.Err, &refused) && refused.Outcome == OutcomeContended && refused.Label != "" {
+		if refused, ok := errors.AsType[*RefusedError](v.Err); ok && refused.Outcome == OutcomeContended && refused.Label != "" {
 			votes[i].Err = &specificError{"held by " + display.Readable(refused.Label), ErrHeld}
 		}
 	}
@@ -147,11 +147,11 @@ func voteText(votes []Vote, room int) string {
 	responses := make([]display.Response, len(votes))
 	for i, v := range votes {
 		r := display.Response{Store: v.Store, Outcome: core.Outcome(v.Outcome), Err: v.Err}
-		if refused := (*RefusedError)(nil); errors.As(v.Err, &refused) {
+		if refused, ok := errors.AsType[*RefusedError](v.Err); ok {
 			r.Rejected = true
 			r.Left = refused.Left
 			r.Cause, r.Detail = refused, refused.Reason
-		} else if unsent := (*undeliveredError)(nil); errors.As(v.Err, &unsent) {
+		} else if unsent, ok := errors.AsType[*undeliveredError](v.Err); ok {
 			r.Cause, r.Detail = unsent, unsent.err.Error()
 		}
 		responses[i] = r

@@ -322,7 +322,7 @@ func logLine(e Event) (level slog.Level, message string) {
 	case EventExpiring:
 		return slog.LevelWarn, "lock expires soon"
 	case EventLost:
-		if lost := (*LostError)(nil); errors.As(e.Err, &lost) && lost.Reason == LostClosed {
+		if lost, ok := errors.AsType[*LostError](e.Err); ok && lost.Reason == LostClosed {
 			return slog.LevelDebug, "lock released by Close"
 		}
 		return slog.LevelError, "lock lost"

@@ -103,7 +103,7 @@ func (g *Group) acquire(ctx context.Context, c *call, keys []string) error {
 	if err == nil {
 		c.refresh(waiting, g.leases...)
 	}
-	if lost := (*LostError)(nil); errors.As(g.Err(), &lost) {
+	if lost, ok := errors.AsType[*LostError](g.Err()); ok {
 		err = lost
 	}
 	if err != nil {

@@ -13,11 +13,11 @@ func (f *file) parseJSON(text []byte) error {
 	}
 	var document any
 	err := json.Unmarshal(text, &document)
-	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) { // its text may quote a part of a password
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok { // its text may quote a part of a password
 		return fileError(fmt.Sprintf("syntax error near line %d; JSON needs straight double quotes around keys, strings and durations, "+
 			"and allows no comments or trailing commas", lineAt(text, syntax.Offset-1)))
 	}
-	if number := (*json.UnmarshalTypeError)(nil); errors.As(err, &number) { // the only value that does not fit into an interface
+	if number, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the only value that does not fit into an interface
 		return fileError(fmt.Sprintf("the number on line %d is out of range", lineAt(text, number.Offset-1)))
 	}
 	if err != nil || document == nil {

@@ -110,7 +110,7 @@ var requestChecks = []check{
 		for _, err := range []error{held, lost, mismatch, reach, old, invalid, none} {
 			c.hides(a, err)
 			c.hides(b, err)
-			if rejection := (*quorum.RefusedError)(nil); errors.As(err, &rejection) {
+			if rejection, ok := errors.AsType[*quorum.RefusedError](err); ok {
 				c.hides(a, *rejection)
 				c.hides(b, *rejection)
 			}

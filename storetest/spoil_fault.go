@@ -137,7 +137,7 @@ func Double(d time.Duration) Fault {
 			} else {
 				s.later(d, r, late)
 			}
-			if refusal := (*quorum.RefusedError)(nil); errors.As(err, &refusal) {
+			if refusal, ok := errors.AsType[*quorum.RefusedError](err); ok {
 				dirty := *refusal
 				dirty.Clean = false
 				return &dirty

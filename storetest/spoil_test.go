@@ -165,8 +165,7 @@ func TestFreezeIgnoresTheContext(t *testing.T) {
 			_, err := s.Acquire(within(t, time.Second), ask(testOwner(1)))
 			done <- err
 		}()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		select {
 		case err := <-done:
 			t.Fatalf("the frozen call returned %v", err)

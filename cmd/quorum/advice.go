@@ -27,7 +27,7 @@ func (e *advisedError) Unwrap() error { return e.error }
 // advice suggests a next step for an error that does not include one. It uses the votes in the
 // error because events may arrive later.
 func advice(err error) string {
-	if advised := (*advisedError)(nil); errors.As(err, &advised) {
+	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised.next
 	}
 	op := (*quorum.OpError)(nil)

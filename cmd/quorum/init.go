@@ -189,7 +189,7 @@ func (f *initFlags) initialize(ctx context.Context, s *session) error {
 	for {
 		err := s.Init(ctx)
 		unusable := false
-		if op := (*quorum.OpError)(nil); errors.As(err, &op) {
+		if op, ok := errors.AsType[*quorum.OpError](err); ok {
 			op.Took = time.Since(begin) // the total of all calls
 			// For stores that are unusable as configured, Init gives a more specific reason than the sentinel.
 			unusable = !slices.Contains(op.Unwrap(), quorum.ErrNoQuorum)

@@ -34,7 +34,7 @@ func main() {
 	stderr := newBackgroundWriter(os.Stderr)
 	err := execute(os.Args[1:], os.Stdout, stderr)
 	stderr.flush()
-	if exitErr := (*exit.Error)(nil); errors.As(err, &exitErr) && exitErr.Interrupted {
+	if exitErr, ok := errors.AsType[*exit.Error](err); ok && exitErr.Interrupted {
 		exitWithSIGINT()
 	}
 	os.Exit(exit.Code(err))

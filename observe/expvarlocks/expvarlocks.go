@@ -70,7 +70,7 @@ func (v metrics) observe(e quorum.Event) {
 	if e.Ended {
 		v.held.Add(-1)
 		v.heldFor.Add(e.Took.Seconds())
-		if lost := (*quorum.LostError)(nil); errors.As(e.Err, &lost) {
+		if lost, ok := errors.AsType[*quorum.LostError](e.Err); ok {
 			v.losses.Add(lost.Reason.String(), 1)
 		}
 	}

@@ -111,7 +111,7 @@ func (o *observer) observe(e quorum.Event) {
 	}
 	if e.Ended {
 		problem := ""
-		if lost := (*quorum.LostError)(nil); errors.As(e.Err, &lost) {
+		if lost, ok := errors.AsType[*quorum.LostError](e.Err); ok {
 			problem = lost.Reason.String()
 		}
 		o.held.Add(e.Context, -1)

@@ -117,7 +117,7 @@ func (c *Collector) observe(e quorum.Event) {
 	if e.Ended {
 		c.held.Dec()
 		c.hold.WithLabelValues(key...).Observe(e.Took.Seconds())
-		if lost := (*quorum.LostError)(nil); errors.As(e.Err, &lost) {
+		if lost, ok := errors.AsType[*quorum.LostError](e.Err); ok {
 			c.losses.WithLabelValues(lost.Reason.String()).Inc()
 		}
 	}

@@ -209,8 +209,7 @@ func TestPollReadsBeforeItAnnouncesAReleaseThatOnlyARepeatedPeekShows(t *testing
 				}
 			})
 		}()
-		time.Sleep(20 * ms) // a holder's next poll follows after a second
-		synctest.Wait()
+		synctest.Sleep(20 * ms) // a holder's next poll follows after a second
 
 		var released int64
 		r.duringPeek = []raceStep{(*peekRace).peek, func(r *peekRace) {

@@ -28,8 +28,7 @@ func TestMonitorEndsAQuarantineOnceItHasElapsed(t *testing.T) {
 			t.Fatalf("before the quarantine elapsed: confirmed = %v, raised = %v", m.Confirmed(0), s.raised)
 		}
 		s.with(func() { s.step.Over = true })
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		if len(s.raised) != 1 || s.raised[0].Step != 5 || s.raised[0].Alone {
 			t.Errorf("raised = %+v, want one order with the step of the quorum", s.raised)
 		}
@@ -82,8 +81,7 @@ func TestWhenVotingWaitsForTheEndOfAQuarantine(t *testing.T) {
 			t.Fatal("want a report only for the store that is not quarantined")
 		}
 		s.with(func() { s.step.Over = true })
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		if len(voting) != 1 || <-voting != 0 {
 			t.Error("want one report after the quarantine")
 		}

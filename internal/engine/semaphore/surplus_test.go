@@ -30,8 +30,7 @@ func TestWaitForSurplusIsBounded(t *testing.T) {
 			if took := time.Since(began); took != c.want || left != c.limit-took {
 				t.Errorf("%s: waited for %v of virtual time and returned %v, want a wait of %v", name, took, left, c.want)
 			}
-			time.Sleep(long)
-			synctest.Wait()
+			synctest.Sleep(long)
 			if len(s.pending) != 0 {
 				t.Errorf("%s: %d keys remain after all removals have ended", name, len(s.pending))
 			}

@@ -83,7 +83,7 @@ func (s *Search[T]) inspectAll(ctx context.Context, keys []string) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			for i, err := range errs {
-				if timeout := (*fanout.TimeoutError)(nil); errors.As(err, &timeout) {
+				if _, ok := errors.AsType[*fanout.TimeoutError](err); ok {
 					s.Failed[i] = err
 				}
 			}

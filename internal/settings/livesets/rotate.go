@@ -199,7 +199,7 @@ func blamesCredentials(err error) bool {
 
 // serverOf returns the ID that a store has reported for its server, or "".
 func serverOf(s quorum.StoreStatus) string {
-	if refused := (*quorum.RefusedError)(nil); errors.As(s.Err, &refused) {
+	if refused, ok := errors.AsType[*quorum.RefusedError](s.Err); ok {
 		return cmp.Or(refused.Server, s.State.Server) // the error of a dispute has no ID
 	}
 	return s.State.Server

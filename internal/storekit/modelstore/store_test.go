@@ -110,8 +110,7 @@ func TestExtendReportsForcedTakeover(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := s.Extend(t.Context(), request(1))
-	var refused *quorum.RefusedError
-	if !errors.As(err, &refused) || !refused.Forced || refused.Label != "owner 2" {
+	if refused, ok := errors.AsType[*quorum.RefusedError](err); !ok || !refused.Forced || refused.Label != "owner 2" {
 		t.Errorf("Extend = %+v, want forced by owner 2", err)
 	}
 }
@@ -122,8 +121,7 @@ func TestRejectionMayLeaveVoteIfClientRetries(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := s.Acquire(t.Context(), request(2))
-	var refused *quorum.RefusedError
-	if !errors.As(err, &refused) || refused.Clean {
+	if refused, ok := errors.AsType[*quorum.RefusedError](err); !ok || refused.Clean {
 		t.Errorf("Acquire = %+v, want a rejection that is not clean, because a duplicate may still arrive", err)
 	}
 }

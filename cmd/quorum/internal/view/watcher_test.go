@@ -73,8 +73,7 @@ func (f *fixture) acquire(key string, options ...quorum.Option) *quorum.Lease {
 
 // after returns the snapshot after d has passed.
 func (f *fixture) after(d time.Duration) *view.Snapshot {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	return f.watch.Snapshot()
 }
 

@@ -78,8 +78,7 @@ func TestOneFailedRenewalIsNotLoss(t *testing.T) {
 			lease := testbed.Must(t, l, "k")
 			b.Settle()
 			b.Steal("k", 0, 1)
-			time.Sleep(2600 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(2600 * time.Millisecond)
 			lost := (*quorum.LostError)(nil)
 			if !errors.As(context.Cause(lease.Context()), &lost) || lost.Reason != quorum.LostTakenOver {
 				t.Errorf("after the first renewal: %v, want taken over", context.Cause(lease.Context()))
@@ -518,8 +517,7 @@ func TestStuckWorkLosesItsLock(t *testing.T) {
 					lease.Heartbeat() // too late
 					return context.Cause(ctx)
 				})
-				var lost *quorum.LostError
-				if !errors.As(err, &lost) || lost.Reason != quorum.LostHeartbeat {
+				if lost, ok := errors.AsType[*quorum.LostError](err); !ok || lost.Reason != quorum.LostHeartbeat {
 					t.Errorf("Do = %v, want the reason", err)
 				}
 				testbed.Within(t, "the next", <-next, tc.least, tc.most)

@@ -24,8 +24,7 @@ func TestForceTakesTheLockAndIdentifiesItself(t *testing.T) {
 		if lease.Token() <= old.Token() {
 			t.Errorf("token %d is not above %d", lease.Token(), old.Token())
 		}
-		time.Sleep(6 * time.Second) // the renewal interval is 5 s
-		synctest.Wait()
+		synctest.Sleep(6 * time.Second) // the renewal interval is 5 s
 		lost := (*quorum.LostError)(nil)
 		if cause := context.Cause(old.Context()); !errors.As(cause, &lost) || lost.Reason != quorum.LostForced || !strings.Contains(lost.By, "operator") {
 			t.Errorf("the old lease ended with %v, want forced by the operator", cause)
@@ -34,8 +33,7 @@ func TestForceTakesTheLockAndIdentifiesItself(t *testing.T) {
 		if len(told) != 1 || !strings.Contains(told[0].Label, "operator") {
 			t.Errorf("loss events: %v, want one that names the operator", told)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		for i := range 3 {
 			h := b.Holders(i, "k")
 			if len(h) != 1 || h[0].Token != lease.Token() {
@@ -103,8 +101,7 @@ func TestMinHoldDelaysRelease(t *testing.T) {
 		if n := b.StoresHolding("k"); n < 2 {
 			t.Errorf("%d stores hold the key just before MinHold elapses, want a quorum", n)
 		}
-		time.Sleep(200 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(200 * time.Millisecond)
 		if n := b.StoresHolding("k"); n != 0 {
 			t.Errorf("%d stores hold the key after MinHold", n)
 		}

@@ -99,8 +99,7 @@ func TestRenewalRecoveryIsLogged(t *testing.T) {
 		for _, s := range b.Spoil {
 			s.Set(storetest.On(storetest.Nth(storetest.VerbExtend, 1), storetest.Fail(testbed.ErrDown)))
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		lines := slices.DeleteFunc(log.Take(), func(line string) bool { return !strings.Contains(line, "renewed") })
 		wantLines(t, "one failure", lines,
 			`level=WARN msg="lock not renewed" key=k token=… left=3.94s error="quorum: extend \"k\": too few stores are available (0 granted, 2 needed: a, b, c: dial tcp 10.0.0.7:6379: connect: connection refused)"`,

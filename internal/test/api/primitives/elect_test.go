@@ -73,8 +73,7 @@ func TestCandidatesAndWatchersLearnNewLeader(t *testing.T) {
 			}
 		})
 		for len(resign) > 0 {
-			time.Sleep(2 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(2 * time.Second)
 			leader, err := outside.Leader(t.Context(), "leader")
 			if err != nil || resign[leader] == nil {
 				t.Fatalf("the leader is %q, %v", leader, err)

@@ -60,8 +60,7 @@ func TestOwnLeftoverVotesAreNotAnotherOwner(t *testing.T) {
 				if !errors.Is(err, quorum.ErrNoQuorum) {
 					t.Fatalf("error during the outage = %v, want ErrNoQuorum", err)
 				}
-				time.Sleep(row.outage)
-				synctest.Wait()
+				synctest.Sleep(row.outage)
 				earlier := len(failures)
 
 				setAll(noRelease)

@@ -136,13 +136,11 @@ func TestWarningPrecedesLeaseExpiry(t *testing.T) {
 			sp.Set(storetest.Always(storetest.Hang()))
 		}
 		start := time.Now()
-		time.Sleep(6897 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(6897 * time.Millisecond)
 		if n := len(b.EventsOf(quorum.EventExpiring)); n != 0 {
 			t.Errorf("%d warnings too early", n)
 		}
-		time.Sleep(time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(time.Millisecond)
 		warned := b.EventsOf(quorum.EventExpiring)
 		if len(warned) != 1 || warned[0].Left != 3*time.Second {
 			t.Errorf("%v after the partition: %+v, want one warning 3 s before expiry", time.Since(start), warned)
@@ -181,8 +179,7 @@ func TestFailoverToAnEmptyReplica(t *testing.T) {
 		}
 		b.Settle()
 		b.Wipe("k", 1) // before a renewal could repair the first
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		if lease.Err() == nil {
 			t.Error("the lease is still held with one of three votes")
 		}

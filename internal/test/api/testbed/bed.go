@@ -103,8 +103,7 @@ func (b *Bed) EventsOf(kind quorum.EventKind) []quorum.Event {
 // Settle waits until calls that are in flight have completed.
 func (b *Bed) Settle() {
 	synctest.Wait()
-	time.Sleep(500 * time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(500 * time.Millisecond)
 }
 
 // Holders returns the holders of a key in store i.
