@@ -2,7 +2,7 @@ package clock
 
 import "time"
 
-// Default returns [System], or [Go] if it is called in a testing/synctest bubble. A Locker and an in-memory store both use it,
+// Default returns [System], or [Go] if it is called in a testing/synctest bubble. A Locker, memstore and kvstore all use it,
 // because they must agree: if only the store followed a bubble, time.Sleep(time.Minute) would expire a lock that its holder
 // still considers valid.
 func Default() Clock {

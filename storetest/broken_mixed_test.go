@@ -91,7 +91,7 @@ func (d distant) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvsto
 func TestKeyValueStoreWithLatencyStoresWritesAmongReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failures, skipped := storetest.Examine(t, storetest.Factory{New: func(t *testing.T) quorum.Store {
-			s, err := kvstore.New("a", distant{memkv.New(time.Now)}, kvstore.Config{Clock: clock.Go()})
+			s, err := kvstore.New("a", distant{memkv.New(time.Now)}, kvstore.Config{})
 			if err != nil {
 				t.Fatal(err)
 			}

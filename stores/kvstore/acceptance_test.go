@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/storekit/credentials"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/memkv"
@@ -55,7 +54,7 @@ func TestInspectReportsWaiters(t *testing.T) {
 
 func TestValuesExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "a", memkv.New(time.Now), kvstore.Config{Clock: clock.Go()})
+		s := open(t, "a", memkv.New(time.Now), kvstore.Config{})
 		acceptance.DeclareNew(t, s, request(""))
 		acceptance.ValueExpiry{Store: s, Request: request, Advance: time.Sleep, Clean: func() { check(t, s.Clean(t.Context())) }}.Run(t)
 	})

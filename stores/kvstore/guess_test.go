@@ -19,7 +19,7 @@ func TestEstimateAddsAtMost250ms(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const ttl, latency = time.Minute, 20 * ms
 				server := memkv.New(time.Now)
-				observer := open(t, "a", server, kvstore.Config{Clock: clock.Go()})
+				observer := open(t, "a", server, kvstore.Config{})
 				store := open(t, "a", pooledPipeline{newPool(server, latency, latency, 0)}, kvstore.Config{Clock: clock.Drift(clock.Go(), rate, 0)})
 				initStore(t, store)
 				_, err := store.Acquire(t.Context(), request("other"))
@@ -54,7 +54,7 @@ func (d *lateReads) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kv
 func TestVoteExpiresDuringALateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		driver := &lateReads{Driver: memkv.New(time.Now)}
-		store := open(t, "a", driver, kvstore.Config{Clock: clock.Go()})
+		store := open(t, "a", driver, kvstore.Config{})
 		initStore(t, store)
 		r := request("k")
 		r.TTL = time.Second

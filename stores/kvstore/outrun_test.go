@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/test/memkv"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -34,7 +33,7 @@ func (d *blindWrites) Put(ctx context.Context, key string, value []byte, expect 
 
 func TestWaiterThatKeepsLosingReadsBeforeItWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server, config := memkv.New(time.Now), kvstore.Config{Clock: clock.Go()}
+		server, config := memkv.New(time.Now), kvstore.Config{}
 		d := &blindWrites{Driver: outrun{server}}
 		holder, waiter := open(t, "a", server, config), open(t, "a", d, config)
 		initStore(t, holder)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/internal/test/memkv"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -34,7 +33,7 @@ func newPeekRace(t *testing.T) *peekRace {
 	r := &peekRace{t: t, first: request("k"), second: request("k")}
 	server := memkv.New(func() time.Time { return time.Now().Add(-r.lag) })
 	r.peeking = &peeking{pooledPipeline: pooledPipeline{newPool(server, ms, ms, 0)}}
-	r.client, r.other = open(t, "s0", r, kvstore.Config{Clock: clock.Go()}), open(t, "s0", server, kvstore.Config{Clock: clock.Go()})
+	r.client, r.other = open(t, "s0", r, kvstore.Config{}), open(t, "s0", server, kvstore.Config{})
 	r.client.StopCleaning()
 	r.other.StopCleaning()
 	initStore(t, r.client)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/clock"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
@@ -32,7 +31,7 @@ func (d serial) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstor
 func TestPollsDoNotStarveARenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
-		store := open(t, "a", serial{s.server, make(chan struct{}, 1)}, kvstore.Config{Clock: clock.Go()})
+		store := open(t, "a", serial{s.server, make(chan struct{}, 1)}, kvstore.Config{})
 		holder := request("held")
 		holder.Limit = time.Second
 		_, err := store.Acquire(t.Context(), holder)
