@@ -24,7 +24,6 @@ import (
 // handleRequest is a request to release the lock, or otherwise to check it.
 type handleRequest struct {
 	Release bool
-	Waits   bool // always set, because a renewer of the previous release does not otherwise wait for an outage to end
 	conn    net.Conn
 }
 
@@ -154,7 +153,6 @@ func askRenewer(h handle, request handleRequest, limit time.Duration) error {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(limit))
-	request.Waits = true
 	var reply handleReply
 	replies := json.NewDecoder(conn)
 	if json.NewEncoder(conn).Encode(request) != nil || replies.Decode(&reply) != nil {

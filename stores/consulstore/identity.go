@@ -5,8 +5,6 @@ import (
 	"crypto/rand"
 
 	"github.com/hashicorp/consul/api"
-
-	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // Two members of a quorum must not be the same cluster, or one failure would remove two votes. Addresses do not
@@ -51,28 +49,4 @@ func (s *Store) readIdentity(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-}
-
-// firstKey is a flag on [identityKey] by which clients of earlier releases conclude that the cluster
-// has never had a record, and skip its quarantine. The transaction that creates a record, under any
-// prefix, must therefore remove the flag.
-const firstKey = 1
-
-// removeFirstKey returns the operation that removes the flag, or nil if none is needed.
-func (c *call) removeFirstKey(ctx context.Context, snap *snapshot) (*api.TxnOp, error) {
-	if snap.recordIndex > 0 || c.Verb == request.Release {
-		return nil, nil
-	}
-	var pair *api.KVPair
-	err := c.do(ctx, func() (err error) {
-		pair, _, err = c.client.KV().Get(identityKey, c.query(ctx))
-		return err
-	})
-	if denied(err) {
-		return nil, nil
-	}
-	if err != nil || pair == nil || pair.Flags != firstKey {
-		return nil, err
-	}
-	return &api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVCAS, Key: identityKey, Value: pair.Value, Index: pair.ModifyIndex}}, nil
 }

@@ -80,10 +80,6 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 		}
 		rec.Run = c.quarantineSession.id
 	}
-	removeFlag, err := c.removeFirstKey(ctx, snap)
-	if err != nil {
-		return nil, err
-	}
 	var state *model.KeyState
 	if key != "" {
 		n := snap.modelName(c.Request.Owner.Hex(), now, c.Request.MaxTTL)
@@ -97,9 +93,6 @@ func (c *call) plan(ctx context.Context, snap *snapshot, key string, decide deci
 	begins := rec.Standing == model.Quarantined && (votingState != model.Quarantined || end != rec.End)
 	if err := c.planRecord(ctx, p, &rec, begins); err != nil {
 		return nil, err
-	}
-	if begins && removeFlag != nil {
-		p.ops = append(p.ops, removeFlag)
 	}
 	recordStays := !p.writes()
 	if state != nil {

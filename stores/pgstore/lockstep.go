@@ -2,4 +2,4 @@ package pgstore
 
 import "github.com/quorumlock/quorum/internal/lockstep"
 
-const _ = lockstep.UpgradeAllQuorumModules1 // if undefined: go get github.com/quorumlock/quorum/...@latest
+const _ = lockstep.UpgradeAllQuorumModules2 // if undefined: go get github.com/quorumlock/quorum/...@latest

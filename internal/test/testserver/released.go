@@ -12,7 +12,7 @@ type Release string
 
 // LatestRelease is the most recent release. Its clients must be safe alongside the current ones, as in
 // a rolling upgrade.
-const LatestRelease Release = "959f074e5a652eeddb66457a76bf16148c6d11ee"
+const LatestRelease Release = "fb18540ddadcf00611b20372caece299d1ed2632"
 
 // String returns the abbreviated commit hash.
 func (r Release) String() string { return string(r[:12]) }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha1"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func acquireReport(locks *quorum.Locker) *quorum.Lease {
 	return lease
 }
 
-// recordLeases saves a marshaled lease, a full semaphore, and a job that has evicted its first ticks.
+// recordLeases saves a marshaled lease, a full semaphore, and two jobs that have evicted their first ticks.
 func recordLeases(dir string) {
 	locks := newLocker(must(filestore.New("a", dir)), maxTTL)
 	if jobs, ok := any(locks).(jobLocker); ok {
@@ -55,11 +56,19 @@ func recordLeases(dir string) {
 			check(jobs.Once(ctx, "job", tick, func(context.Context, *quorum.Lease) error { return nil }))
 		}
 		notes["ticks"] = strings.Join(slices.Sorted(slices.Values(must(jobs.Ticks(ctx, "job")))), " ")
+		for i := range 130 { // names without an order get receipts
+			tick := fmt.Sprintf("%x", sha1.Sum([]byte{byte(i)}))
+			check(jobs.Once(ctx, "deploy", tick, func(context.Context, *quorum.Lease) error { return nil }))
+			if i == 0 {
+				notes["receipt"] = tick
+			}
+		}
 	}
 	slots := must(locks.Slots("pool", 2))
 	must(slots.Acquire(ctx))
 	must(slots.Acquire(ctx))
 	notes["lease"] = string(must(acquireReport(locks).Marshal()))
+	notes["transfer"] = true // the lease can be resumed only once
 	save("-leases", directoryItems(dir))
 }
 

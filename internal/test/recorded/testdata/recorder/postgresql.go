@@ -17,7 +17,9 @@ var (
 // Each item holds SQL statements that create a type or a table, or insert its rows. The functions
 // and triggers are omitted, because Setup installs them.
 func record(dsn string) {
-	recordStore(open(pgstore.Opener(), dsn), func() (items [][]string) {
+	s := open(pgstore.Opener(), dsn).(*pgstore.Store)
+	check(s.Setup(ctx))
+	recordStore(s, func() (items [][]string) {
 		dump := must(exec.Command("pg_dump", "--schema=quorum", "--column-inserts", "--no-owner", "--no-privileges", dsn).Output())
 		for _, text := range section.Split(string(dump), -1)[1:] {
 			if _, statements, _ := strings.Cut(text, "\n"); !code.MatchString(text) {
