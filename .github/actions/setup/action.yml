@@ -11,14 +11,14 @@ runs:
   steps:
     - run: git config --global --add safe.directory '*'
       shell: bash
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
-    - uses: actions/setup-node@v4 # for dynalite, the DynamoDB emulator
+    - uses: actions/setup-node@v7 # for dynalite, the DynamoDB emulator
       with:
         node-version: 26
-    - uses: actions/cache@v4
+    - uses: actions/cache@v6
       with:
         # The last directory holds the Go caches of .ci/test-archive.
         path: |
