@@ -155,10 +155,7 @@ func TestMinTTLBelowServerMinimumIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := quorum.New(s, quorum.TTL(10*time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := acceptance.Locker(t, s, quorum.TTL(10*time.Second))
 	acceptance.Initialize(t, l)
 	lease, err := l.Acquire(t.Context(), "k")
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
 )
@@ -109,11 +110,7 @@ func TestOneClusterUnderTwoNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := quorum.New(set)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close(t.Context()) }()
+	l := acceptance.Locker(t, set)
 	if err := l.Check(t.Context()); err == nil {
 		t.Error("Check did not detect that all three members are the same cluster")
 	}

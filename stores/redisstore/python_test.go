@@ -42,11 +42,7 @@ func redisSet(t *testing.T, options ...quorum.Option) (nodes []*testserver.Redis
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks, err = quorum.New(set, options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = locks.Close(context.Background()) })
+	locks = acceptance.Locker(t, set, options...)
 	acceptance.Initialize(t, locks)
 	return nodes, locks, dsns
 }
