@@ -8,6 +8,33 @@
 // in a separate process (trial.go, run.go); its number selects the arrivals and the schedule. A trial
 // yields outcomes (outcomes.go), which are compared with those of the base (thresholds.go, intended.go) and
 // with an absolute limit (recovery.go). judge.go repeats a suspect row before it is reported.
+//
+// The rows cover every primitive with steady arrivals, bursts, cancellations, short TTLs and one fault. Calls
+// keep arriving whether or not earlier ones have returned. The stores are in memory, so connections, CPU time
+// and the code of real stores are not compared.
+//
+// # Usage
+//
+//	make compare BASE=HEAD                 # compare with another commit than the last release
+//	make compare PRIMITIVE=slots,tryslots  # run only the rows of these primitives
+//	make compare ROWS=7,400-600            # run these seeds, which need not be among the default ones
+//	scripts/compare -v -failures 0         # print all outcomes, and do not stop after three failed rows
+//
+// # Failures
+//
+// A failed row is printed with its workload and a command that replays it exactly. A row fails in these cases:
+//
+//   - Holders overlap, or a run crashes, leaks a goroutine or takes two minutes of real time, on either version.
+//   - An outcome has collapsed: less than half of the completed work, or more than twice the requests, waiting
+//     or errors. A smaller change passes.
+//   - The load is at most half of the primitive's capacity, yet the primitive is not back to normal within two
+//     TTLs of the fault. This fails the row even if the base is no better.
+//
+// To confirm a worse outcome or a slow recovery, the row runs in up to 20 trials. It fails only if at least 18,
+// including the first, show the problem. That makes false alarms rare, but a regression that appears in only
+// some trials can pass.
+//
+// If so large a change is intended, describe it in the changelog, and add an entry to intended.go.
 package main
 
 import (
