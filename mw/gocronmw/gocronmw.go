@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -24,7 +25,7 @@ import (
 var ErrDone = errors.New("gocronmw: the job has already completed for this tick")
 
 var (
-	errNoLocker   = errors.New("gocronmw: the job did not run: gocron skips locking if the scheduler has an Elector or the job's locker is disabled")
+	errNoLocker   = errors.New("gocronmw: the job did not run: gocron skips locking if the scheduler has an Elector or the job's locker is disabled; remove WithDistributedElector or WithDisabledDistributedJobLocker")
 	errUnfinished = errors.New("gocronmw: the job did not finish")
 )
 
@@ -38,6 +39,7 @@ var (
 // [quorum.ErrHeld] if the job was still running at the next tick. If that job never completes, a
 // later run fails with an error that names its tick. All other errors, such as
 // [quorum.ErrNoQuorum] during an outage, count as job failures and go to AfterJobRunsWithError.
+// Failures are also logged to [slog.Default], unless the scheduler is stopping or the job was removed.
 //
 // NewJob waits up to 50 ms for [mw.RunningTick], and repeats it in the background until 15 seconds
 // after the scheduler has started. If another machine is running the current tick, this one waits
@@ -61,6 +63,9 @@ var (
 func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedule gocron.JobDefinition, fn func(context.Context) error, options ...gocron.JobOption) (gocron.Job, error) {
 	if scheduler == nil {
 		return nil, fmt.Errorf("%w: the job %q has no scheduler", quorum.ErrInvalidOption, key)
+	}
+	if fn == nil {
+		return nil, fmt.Errorf("%w: the job %q has no function", quorum.ErrInvalidOption, key)
 	}
 	j := &job{locks: locks, key: key, fn: fn, added: make(chan struct{}), turn: make(chan struct{}, 1)}
 	all := slices.Concat([]gocron.JobOption{gocron.WithName(key)}, defaultOptions(schedule), options)
@@ -123,6 +128,9 @@ func (j *job) Lock(ctx context.Context, _ string) (gocron.Lock, error) {
 				return <-t.outcome
 			})
 		}
+		if failed := t.err != nil && !isRunningElsewhere(t.err); failed && attempts.Err() == nil {
+			j.logFailure(t.err)
+		}
 	}()
 	t.await()
 	if t.ctx == nil {
@@ -136,6 +144,11 @@ func (j *job) Lock(ctx context.Context, _ string) (gocron.Lock, error) {
 	j.turn <- struct{}{} // waits only for the listeners of another run
 	j.current.Store(t)
 	return t, nil
+}
+
+// logFailure makes an error visible, because gocron discards it unless the job has a listener.
+func (j *job) logFailure(err error) {
+	slog.Error("quorum could not complete a job", "key", j.key, "error", err)
 }
 
 // complete runs a tick. Its result includes the failure of an earlier tick that was left to another
@@ -184,6 +197,7 @@ func (j *job) withStart(ctx context.Context, p *period) context.Context {
 func (j *job) run() error {
 	t := j.current.Swap(nil)
 	if t == nil {
+		j.logFailure(errNoLocker)
 		return errNoLocker
 	}
 	<-j.turn
