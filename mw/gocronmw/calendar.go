@@ -49,15 +49,32 @@ func (c calendar) previous(next time.Time) time.Time {
 		if skipped || !c.runsOn(date) {
 			continue
 		}
-		for _, at := range slices.Backward(c.atTimes) {
-			tick := time.Date(date.Year(), date.Month(), date.Day(), at.Hour(), at.Minute(), at.Second(), 0, next.Location())
-			if tick.Day() != date.Day() { // the clocks went forward at midnight, and gocron keeps the day
-				tick = tick.Add(time.Hour)
+		var latest time.Time
+		for _, at := range c.atTimes {
+			tick := timeOn(date, at, next.Location())
+			if !tick.Before(next) {
+				break
 			}
-			if tick.Before(next) {
-				return tick
+			if tick.After(latest) { // gocron omits the times that a delayed one has passed
+				latest = tick
 			}
+		}
+		if !latest.IsZero() {
+			return latest
 		}
 	}
 	return time.Time{}
+}
+
+// timeOn returns when gocron schedules the time of day at on date. If the clocks skip that time,
+// it is delayed by the length of the change.
+func timeOn(date, at time.Time, location *time.Location) time.Time {
+	in := func(l *time.Location) time.Time {
+		return time.Date(date.Year(), date.Month(), date.Day(), at.Hour(), at.Minute(), at.Second(), 0, l)
+	}
+	tick := in(location) // in a gap, this can be on either side of the change
+	if delayed := in(time.FixedZone(tick.Zone())); delayed.After(tick) {
+		return delayed.In(location)
+	}
+	return tick
 }

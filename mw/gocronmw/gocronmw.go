@@ -58,8 +58,13 @@ var (
 //
 // A DurationJob or "@every" schedule runs once per interval of the wall clock. It fires at the
 // start of each interval, unless options include WithStartAt. For schedules that skip days, weeks
-// or months, use WithStartAt to start all machines in the same one. A CronJob whose time the clocks
-// skip runs after the change. A machine whose time zone would repeat a run reports an error.
+// or months, use WithStartAt to start all machines in the same one. A machine whose time zone would
+// repeat a run reports an error.
+//
+// A job at a fixed hour runs once even if the clocks repeat that hour. If they skip it, a CronJob runs
+// when they change. A DailyJob, WeeklyJob or MonthlyJob is delayed by the length of the change instead,
+// and that run also counts for any times that it passes. For this purpose, NewJob sets WithCronImplementation
+// and WithDaylightSavingsTimePolicy. To override them, use options and not WithGlobalJobOptions.
 func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedule gocron.JobDefinition, fn func(context.Context) error, options ...gocron.JobOption) (gocron.Job, error) {
 	if scheduler == nil {
 		return nil, fmt.Errorf("%w: the job %q has no scheduler", quorum.ErrInvalidOption, key)

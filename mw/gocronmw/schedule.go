@@ -11,8 +11,6 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/schedules"
 )
 
-var crontabParser = cron.NewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
-
 // sharedTick maps the time for which this machine scheduled a run to one that does not depend on
 // when the machine started. following are the scheduled times after at.
 func sharedTick(schedule gocron.JobSchedule, at time.Time, following []time.Time) time.Time {
@@ -32,20 +30,17 @@ func sharedTick(schedule gocron.JobSchedule, at time.Time, following []time.Time
 	case gocron.MonthlyJobSchedule:
 		regular = regular && matchesAtTime(at, s.AtTimes)
 	case gocron.CronJobSchedule:
-		parsed, err := crontabParser.Parse(s.Crontab)
+		parsed, err := parseCrontab(s.Crontab)
 		// A custom cron implementation may interpret the expression differently.
 		if err == nil && len(following) > 0 && parsed.Next(at).Equal(following[0]) {
 			regular = parsed.Next(at.Add(-time.Second)).Equal(at)
 		}
-		if err == nil && regular {
-			return firstOccurrence(parsed, at)
-		}
 	}
-	if regular || nearClockChange(at) {
+	if regular {
 		return at
 	}
 	if previous := previousTick(schedule, following); !previous.IsZero() {
-		return previous // the job was started between two ticks
+		return previous // the job was started between two ticks, or the clocks have repeated its time
 	}
 	return at
 }
@@ -67,8 +62,8 @@ func previousTick(schedule gocron.JobSchedule, following []time.Time) time.Time 
 	if !ok {
 		return time.Time{}
 	}
-	if parsed, err := crontabParser.Parse(s.Crontab); err == nil && explains(parsed, following) {
-		return firstOccurrence(parsed, schedules.Previous(parsed.Next, next))
+	if parsed, err := parseCrontab(s.Crontab); err == nil && explains(parsed, following) {
+		return schedules.Previous(parsed.Next, next)
 	}
 	if len(following) < 2 {
 		return time.Time{}
@@ -78,24 +73,12 @@ func previousTick(schedule gocron.JobSchedule, following []time.Time) time.Time 
 	return next.Add(-following[1].Sub(next))
 }
 
-// explains reports whether parsed fires at the scheduled times, apart from those that gocron may
-// have moved because of daylight saving time.
+// explains reports whether parsed fires at the scheduled times, apart from those that a custom cron
+// implementation may have moved because of daylight saving time.
 func explains(parsed cron.Schedule, scheduled []time.Time) bool {
 	return !slices.ContainsFunc(scheduled, func(at time.Time) bool {
 		return !parsed.Next(at.Add(-time.Second)).Equal(at) && !nearClockChange(at)
 	})
-}
-
-// firstOccurrence returns the tick before at if it had the same local time, and otherwise at. When
-// the clocks go back, gocron skips such a repetition unless the process started between the two.
-func firstOccurrence(parsed cron.Schedule, at time.Time) time.Time {
-	if !nearClockChange(at) {
-		return at
-	}
-	if previous := schedules.Previous(parsed.Next, at); previous.Format(time.DateTime) == at.Format(time.DateTime) {
-		return previous
-	}
-	return at
 }
 
 // intervalOf returns the fixed interval of a schedule, or 0 if it has none.
@@ -104,7 +87,7 @@ func intervalOf(schedule gocron.JobSchedule) time.Duration {
 	case gocron.DurationJobSchedule:
 		return s.Duration
 	case gocron.CronJobSchedule:
-		parsed, _ := crontabParser.Parse(s.Crontab)
+		parsed, _ := parseCrontab(s.Crontab)
 		if every, ok := parsed.(cron.ConstantDelaySchedule); ok {
 			return every.Delay
 		}
@@ -119,7 +102,7 @@ func usesLocalTime(schedule gocron.JobSchedule) bool {
 }
 
 // defaultOptions returns the options that make an interval fire at the boundaries that name its ticks,
-// and that keep a crontab from omitting a run when the clocks go forward.
+// and that keep a schedule from omitting or repeating a run when the clocks change.
 // gocron reveals a definition only through a job, so a scheduler that never starts inspects it.
 func defaultOptions(definition gocron.JobDefinition) []gocron.JobOption {
 	probe, err := gocron.NewScheduler()
@@ -129,19 +112,23 @@ func defaultOptions(definition gocron.JobDefinition) []gocron.JobOption {
 	defer probe.Shutdown()
 	job, err := probe.NewJob(definition, gocron.NewTask(func() {}))
 	if err != nil {
-		return nil // the caller's scheduler reports the error
+		return nil // the caller's scheduler reports the error, unless it has a custom cron implementation
+	}
+	// Only the schedules to which an option applies read it.
+	options := []gocron.JobOption{
+		gocron.WithCronImplementation(new(sharedCron)),
+		gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition),
 	}
 	if d := intervalOf(job.Schedule()); d > 0 {
-		return []gocron.JobOption{gocron.WithStartAt(gocron.WithStartDateTimePast(time.Now().Truncate(d)))}
+		options = append(options, gocron.WithStartAt(gocron.WithStartDateTimePast(time.Now().Truncate(d))))
 	}
-	if _, ok := job.Schedule().(gocron.CronJobSchedule); ok {
-		return []gocron.JobOption{gocron.WithDaylightSavingsTimePolicy(gocron.DaylightSavingsTimeRunAfterTransition)}
-	}
-	return nil
+	return options
 }
 
+// matchesAtTime reports whether at is one of atTimes, or may be one that the clocks have moved.
 func matchesAtTime(at time.Time, atTimes []time.Time) bool {
-	return slices.ContainsFunc(atTimes, func(t time.Time) bool { return t.Format(time.TimeOnly) == at.Format(time.TimeOnly) })
+	matches := func(t time.Time) bool { return t.Format(time.TimeOnly) == at.Format(time.TimeOnly) }
+	return slices.ContainsFunc(atTimes, matches) || nearClockChange(at)
 }
 
 // nearClockChange reports whether at may be a regular tick that daylight saving time has moved.
