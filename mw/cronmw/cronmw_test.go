@@ -20,12 +20,6 @@ import (
 	"github.com/quorumlock/quorum/storetest"
 )
 
-// pass advances virtual time and waits for all resulting work.
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 // journal is a cron.Logger that also records when a job ran.
 type journal struct {
 	mu     sync.Mutex
@@ -97,7 +91,7 @@ func TestOneRunPerTickDespiteClockSkew(t *testing.T) {
 		t.Run(spec, func(t *testing.T) {
 			var jobs journal
 			inBubble(t, spec, func(context.Context) error { jobs.ran(); return nil }, func(log *journal, _ *storetest.Spoiled) {
-				pass(ticks * time.Minute)
+				synctest.Sleep(ticks * time.Minute)
 				if len(jobs.runs) != ticks || len(log.errors) > 0 {
 					t.Errorf("%d runs in %d ticks, at %v; errors %v", len(jobs.runs), ticks, jobs.runs, log.errors)
 				}
@@ -119,7 +113,7 @@ func TestFailedJobRunsOnNextMachine(t *testing.T) {
 		}
 		return nil
 	}, func(log *journal, _ *storetest.Spoiled) {
-		pass(15 * time.Minute)
+		synctest.Sleep(15 * time.Minute)
 		if len(jobs.runs) != 2 || len(log.errors) != 1 || !errors.Is(log.errors[0], full) {
 			t.Errorf("the job ran at %v with errors %v; want one more run after the failure", jobs.runs, log.errors)
 		}
@@ -130,14 +124,14 @@ func TestOutageIsLogged(t *testing.T) {
 	var jobs journal
 	inBubble(t, "*/10 * * * *", func(context.Context) error { jobs.ran(); return nil }, func(log *journal, store *storetest.Spoiled) {
 		store.Set(storetest.Always(storetest.Fail(errors.New("connection refused"))))
-		pass(17 * time.Minute)
+		synctest.Sleep(17 * time.Minute)
 		notNoQuorum := func(err error) bool { return !errors.Is(err, quorum.ErrNoQuorum) }
 		if len(jobs.runs) > 0 || len(log.errors) != 3 || slices.ContainsFunc(log.errors, notNoQuorum) {
 			t.Errorf("the job ran at %v with errors %v; want no run, and an outage error from each machine", jobs.runs, log.errors)
 		}
-		pass(5 * time.Minute) // two minutes after the next tick
+		synctest.Sleep(5 * time.Minute) // two minutes after the next tick
 		store.Set()
-		pass(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		if len(jobs.runs) != 1 || len(log.errors) != 3 {
 			t.Errorf("after a short outage the job ran at %v, want once; errors: %v", jobs.runs, log.errors)
 		}
@@ -159,7 +153,7 @@ func TestLongJobDoesNotOverlap(t *testing.T) {
 		running--
 		return nil
 	}, func(log *journal, _ *storetest.Spoiled) {
-		pass(45 * time.Minute)
+		synctest.Sleep(45 * time.Minute)
 		missed := func(err error) bool {
 			return strings.Contains(err.Error(), "no machine ran it for 2000-01-01T00:20:00Z")
 		}
@@ -197,7 +191,7 @@ func TestDelayedRunsDoNotRepeatATick(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Start()
-		pass(55 * time.Minute)
+		synctest.Sleep(55 * time.Minute)
 		<-c.Stop().Done()
 		ticks, err := locks.Ticks(t.Context(), "invoices")
 		if want := []string{"2000-01-01T00:50:00Z", "2000-01-01T00:40:00Z", "2000-01-01T00:10:00Z"}; !slices.Equal(ticks, want) || len(jobs.runs) != len(want) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorum/mw"
@@ -28,11 +29,11 @@ func TestProcessThatStartsInAnOutageBecomesAStandby(t *testing.T) {
 			f.passUntil("01-01 03:01")
 			store.Set(connectionRefused)
 			f.start("0 3 * * *", job)
-			pass(outage)
+			synctest.Sleep(outage)
 			store.Set()
-			pass(time.Minute)
+			synctest.Sleep(time.Minute)
 			stopOld()
-			pass(time.Hour)
+			synctest.Sleep(time.Hour)
 			f.wantCompleted(1)
 		})
 	}
@@ -52,7 +53,7 @@ func TestUnresponsiveStoresDelayNeitherStartupNorShutdown(t *testing.T) {
 		for _, stop := range stops {
 			stop()
 		}
-		pass(2 * time.Second) // the bubble fails if a goroutine is left after that
+		synctest.Sleep(2 * time.Second) // the bubble fails if a goroutine is left after that
 	})
 }
 
@@ -67,10 +68,10 @@ func TestTickWhoseHolderCrashesLateIsReported(t *testing.T) {
 			go func() { // ends with the job
 				ended <- mw.Tick(t.Context(), holder, "invoices", at, at.Add(time.Hour), f.job(70*time.Minute))
 			}()
-			pass(time.Second)
+			synctest.Sleep(time.Second)
 			f.store = shared
 			f.start("0 * * * *", f.job(time.Second))
-			pass(crash)
+			synctest.Sleep(crash)
 			link.Set(connectionRefused)
 			<-ended
 			f.passUntil("01-01 07:30")

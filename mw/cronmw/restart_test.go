@@ -58,7 +58,7 @@ func (f *fleet) passUntil(when string) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	pass(time.Until(at) + 123*time.Millisecond)
+	synctest.Sleep(time.Until(at) + 123*time.Millisecond)
 }
 
 func (f *fleet) wantCompleted(n int) {
@@ -78,7 +78,7 @@ func TestRollingDeploymentCompletesTheTick(t *testing.T) {
 			for _, stop := range old {
 				f.start(spec, job)
 				stop()
-				pass(30 * time.Second)
+				synctest.Sleep(30 * time.Second)
 			}
 			f.passUntil("01-01 05:00")
 			f.wantCompleted(1)
@@ -92,12 +92,12 @@ func TestNewProcessDoesNotCatchUp(t *testing.T) {
 		f.start("0 3 * * *", f.job(time.Second))
 		if err := f.locker().Do(t.Context(), "invoices", func(context.Context, *quorum.Lease) error {
 			f.start("0 3 * * *", f.job(time.Second))
-			pass(time.Minute)
+			synctest.Sleep(time.Minute)
 			return nil
 		}); err != nil {
 			t.Fatal(err)
 		}
-		pass(time.Hour)
+		synctest.Sleep(time.Hour)
 		f.wantCompleted(0)
 	})
 }
@@ -108,7 +108,7 @@ func TestShutdownLetsAJobFinishUnderItsLease(t *testing.T) {
 		stopHolder := f.start("0 3 * * *", job)
 		f.passUntil("01-01 03:01")
 		stopStandby := f.start("0 3 * * *", job)
-		pass(time.Minute)
+		synctest.Sleep(time.Minute)
 		stopStandby()
 		f.wantCompleted(0)
 		stopHolder()
@@ -124,7 +124,7 @@ func TestLongIntervalSurvivesFrequentRestarts(t *testing.T) {
 		f.passUntil("01-01 01:00")
 		for range 30 {
 			stop := f.start("@every 24h", f.job(time.Second))
-			pass(20 * time.Hour)
+			synctest.Sleep(20 * time.Hour)
 			stop()
 		}
 		f.wantCompleted(25)
@@ -155,10 +155,10 @@ func TestRemovedJobDoesNotStart(t *testing.T) {
 		stopHolder := f.start("0 3 * * *", f.job(time.Hour))
 		f.passUntil("01-01 03:01")
 		c, id, _ := f.startScheduler("0 3 * * *", f.job(time.Second))
-		pass(time.Minute)
+		synctest.Sleep(time.Minute)
 		c.Remove(id)
 		stopHolder()
-		pass(time.Hour)
+		synctest.Sleep(time.Hour)
 		f.wantCompleted(0)
 		if entries := c.Entries(); len(entries) > 0 || len(f.errors) != 1 {
 			t.Errorf("entries = %v, errors = %v; want no entry, and only the holder's error", entries, f.errors)
@@ -192,13 +192,13 @@ func TestProcessThatStartsBeforeTheHolderBecomesAStandby(t *testing.T) {
 		f.passUntil("01-01 03:00")
 		at := time.Now().Truncate(time.Hour)
 		f.start("0 3 * * *", f.job(time.Minute))
-		pass(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		untilStopped, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if err := mw.Tick(untilStopped, f.locker(), "invoices", at, at.Add(24*time.Hour), f.job(time.Minute)); err == nil {
 			t.Error("the old machine was not interrupted")
 		}
-		pass(time.Hour)
+		synctest.Sleep(time.Hour)
 		f.wantCompleted(1)
 	})
 }

@@ -41,7 +41,7 @@ func runInZones(t *testing.T, spec, date string, days time.Duration, zones ...st
 			scheduler.Start()
 			defer func() { <-scheduler.Stop().Done() }()
 		}
-		pass(days * 24 * time.Hour)
+		synctest.Sleep(days * 24 * time.Hour)
 	})
 	return log
 }

@@ -3,6 +3,7 @@ package gocronmw_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -75,7 +76,7 @@ func TestImmediateStartDoesNotRepeatARunThatTheClocksMoved(t *testing.T) {
 					f.passUntil(day + " 12:00")
 					f.wantCompleted(1)
 					f.startIn(zone, schedule, f.job(time.Second), gocron.WithStartAt(gocron.WithStartImmediately()))
-					pass(time.Minute)
+					synctest.Sleep(time.Minute)
 					f.wantCompleted(1)
 				})
 			})

@@ -64,12 +64,6 @@ func inBubble(t *testing.T, f func(t *testing.T, machines []machine, store *stor
 	})
 }
 
-// pass advances virtual time and waits for all resulting work.
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 // journal records when a job ran.
 type journal struct {
 	mu   sync.Mutex
@@ -102,7 +96,7 @@ func TestOneRunPerTickDespiteClockSkew(t *testing.T) {
 					}
 					m.Start()
 				}
-				pass(ticks * time.Minute)
+				synctest.Sleep(ticks * time.Minute)
 				if n := len(jobs.runs); n != ticks {
 					t.Errorf("%d runs in %d ticks: %v", n, ticks, jobs.runs)
 				}
@@ -162,7 +156,7 @@ func TestFailedJobRunsOnNextMachine(t *testing.T) {
 			}
 			return nil
 		})
-		pass(15 * time.Minute)
+		synctest.Sleep(15 * time.Minute)
 		if len(jobs.runs) != 2 {
 			t.Errorf("the job ran %d times, want one more run after the failure", len(jobs.runs))
 		}
@@ -181,7 +175,7 @@ func TestOutageFailsJob(t *testing.T) {
 		var jobs journal
 		store.Set(storetest.Always(storetest.Fail(errors.New("connection refused"))))
 		seen := schedule(t, machines, func(context.Context) error { jobs.note(); return nil })
-		pass(17 * time.Minute)
+		synctest.Sleep(17 * time.Minute)
 		for i, e := range seen {
 			if len(e.failed) != 1 || !errors.Is(e.failed[0], quorum.ErrNoQuorum) || len(e.skipped) > 0 {
 				t.Errorf("machine %d: failures = %v, skips = %v; want one ErrNoQuorum failure", i, e.failed, e.skipped)
@@ -190,9 +184,9 @@ func TestOutageFailsJob(t *testing.T) {
 		if len(jobs.runs) > 0 {
 			t.Error("the job ran without a lock")
 		}
-		pass(5 * time.Minute) // two minutes after the next tick
+		synctest.Sleep(5 * time.Minute) // two minutes after the next tick
 		store.Set()
-		pass(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		if len(jobs.runs) != 1 {
 			t.Errorf("after a short outage the job ran %d times, want once", len(jobs.runs))
 		}
@@ -206,7 +200,7 @@ func TestLostLockCancelsJob(t *testing.T) {
 			<-ctx.Done()
 			return nil // as if the job had not noticed
 		})
-		pass(17 * time.Minute) // includes the attempts to record the job
+		synctest.Sleep(17 * time.Minute) // includes the attempts to record the job
 		if failed := seen[0].failed; len(failed) != 1 || !errors.Is(failed[0], quorum.ErrLost) {
 			t.Errorf("failures = %v, want ErrLost", failed)
 		}
@@ -229,7 +223,7 @@ func TestLongJobDoesNotOverlap(t *testing.T) {
 			running--
 			return nil
 		})
-		pass(45 * time.Minute)
+		synctest.Sleep(45 * time.Minute)
 		if len(jobs.runs) != 2 {
 			t.Errorf("the job ran at %v, want one run of 31 minutes and one after it", jobs.runs)
 		}
@@ -240,13 +234,13 @@ func TestRunNowStartsAnAdditionalRun(t *testing.T) {
 	inBubble(t, func(t *testing.T, machines []machine, _ *storetest.Spoiled) {
 		var jobs journal
 		schedule(t, machines, func(context.Context) error { jobs.note(); return nil })
-		pass(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		for _, job := range machines[0].Jobs() {
 			if err := job.RunNow(); err != nil {
 				t.Error(err)
 			}
 		}
-		pass(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		if len(jobs.runs) != 2 {
 			t.Errorf("the job ran at %v, want one manual and one scheduled run", jobs.runs)
 		}
@@ -267,7 +261,7 @@ func TestPanicFailsJob(t *testing.T) {
 			}
 			m.Start()
 		}
-		pass(12 * time.Minute)
+		synctest.Sleep(12 * time.Minute)
 		if len(jobs.runs) != 2 {
 			t.Errorf("the job ran %d times, want one more run after the panic", len(jobs.runs))
 		}
@@ -277,7 +271,7 @@ func TestPanicFailsJob(t *testing.T) {
 func TestWaitingMachineStopsImmediately(t *testing.T) {
 	inBubble(t, func(t *testing.T, machines []machine, _ *storetest.Spoiled) {
 		schedule(t, machines, func(ctx context.Context) error { <-ctx.Done(); return nil })
-		pass(12 * time.Minute)
+		synctest.Sleep(12 * time.Minute)
 		for _, m := range machines[:2] { // they wait for the one that is ahead
 			began := time.Now()
 			if err := m.StopJobs(); err != nil || time.Since(began) > 0 {
@@ -315,17 +309,17 @@ func TestLeaderRunsAllJobs(t *testing.T) {
 				}
 			})
 		}
-		pass(31 * time.Minute)
+		synctest.Sleep(31 * time.Minute)
 		if len(jobs.runs) != 3 || ended.Load() != 0 {
 			t.Errorf("in three ticks the leader ran jobs at %v, of which %d were canceled", jobs.runs, ended.Load())
 		}
 		store.Set(storetest.Always(storetest.Fail(errors.New("connection refused"))))
-		pass(time.Minute)
+		synctest.Sleep(time.Minute)
 		if ended.Load() != 1 {
 			t.Error("the job continued after its machine lost leadership")
 		}
 		store.Set()
-		pass(20 * time.Minute)
+		synctest.Sleep(20 * time.Minute)
 		if len(jobs.runs) != 5 {
 			t.Errorf("after the loss of leadership, jobs ran at %v, want two more runs", jobs.runs)
 		}
@@ -338,7 +332,7 @@ func TestJobDoesNotRunWithLockerDisabled(t *testing.T) {
 	inBubble(t, func(t *testing.T, machines []machine, _ *storetest.Spoiled) {
 		var jobs journal
 		seen := schedule(t, machines, func(context.Context) error { jobs.note(); return nil }, gocron.WithDisabledDistributedJobLocker(true))
-		pass(12 * time.Minute)
+		synctest.Sleep(12 * time.Minute)
 		for i, e := range seen {
 			if len(e.failed) != 1 {
 				t.Errorf("machine %d: failures = %v, want one", i, e.failed)
@@ -385,7 +379,7 @@ func TestQueuedRunsDoNotRepeatTicksCompletedElsewhere(t *testing.T) {
 			}
 			var jobs journal
 			schedule(t, []machine{machines[0], {busy, machines[1].locks}}, func(context.Context) error { jobs.note(); return nil })
-			pass(35 * time.Minute)
+			synctest.Sleep(35 * time.Minute)
 			checkRuns(t, &jobs, 10, 20, 30)
 		})
 	}
@@ -412,11 +406,11 @@ func TestSingletonModeAddsNoRunsAfterALongRun(t *testing.T) {
 					}
 					return nil
 				}, gocron.WithSingletonMode(tc.mode))
-				pass(55 * time.Minute)
+				synctest.Sleep(55 * time.Minute)
 				if err := machines[0].Jobs()[0].RunNow(); err != nil {
 					t.Error(err)
 				}
-				pass(10 * time.Minute)
+				synctest.Sleep(10 * time.Minute)
 				checkRuns(t, &jobs, tc.want...)
 			})
 		})
@@ -441,7 +435,7 @@ func TestStartImmediatelyRunsOnOneMachine(t *testing.T) {
 			inBubble(t, func(t *testing.T, machines []machine, _ *storetest.Spoiled) {
 				var jobs journal
 				for i, delay := range []time.Duration{time.Minute, time.Minute, 12 * time.Minute} {
-					pass(delay)
+					synctest.Sleep(delay)
 					m := machines[i]
 					if _, err := gocronmw.NewJob(m, m.locks, "invoices", tc.schedule, func(context.Context) error { jobs.note(); return nil },
 						gocron.WithStartAt(gocron.WithStartImmediately())); err != nil {
@@ -449,7 +443,7 @@ func TestStartImmediatelyRunsOnOneMachine(t *testing.T) {
 					}
 					m.Start()
 				}
-				pass(12 * time.Minute)
+				synctest.Sleep(12 * time.Minute)
 				checkRuns(t, &jobs, tc.want...)
 			})
 		})

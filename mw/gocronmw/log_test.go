@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -154,7 +155,7 @@ func TestOrdinaryOutcomesAreNotLogged(t *testing.T) {
 			stopHolder := f.start(schedule, f.job(time.Hour))
 			f.passUntil("01-01 03:01")
 			stopStandby := f.start(schedule, f.job(time.Hour))
-			pass(time.Minute)
+			synctest.Sleep(time.Minute)
 			stopStandby()
 			stopHolder()
 		},

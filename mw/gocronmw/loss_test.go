@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -42,7 +43,7 @@ func forEachLoss(t *testing.T, test func(*testing.T, *lossScene)) {
 					case "Force":
 						defer s.force().Release(t.Context())
 					}
-					pass(30 * time.Second)
+					synctest.Sleep(30 * time.Second)
 				}
 				test(t, s)
 			})
@@ -127,7 +128,7 @@ func TestLossCancelsAJobThatOutlivesItsScheduler(t *testing.T) {
 		stop := s.startMachine(func(ctx context.Context) error { return s.work(mw.Lease(ctx).Context()) })
 		s.passUntil("01-01 01:01")
 		go stop() // exits when the job has returned
-		pass(time.Second)
+		synctest.Sleep(time.Second)
 		s.lose()
 		s.passUntil("01-01 01:30")
 		s.want(1, 0, 1)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -32,11 +33,11 @@ func TestProcessThatStartsInAnOutageBecomesAStandby(t *testing.T) {
 			f.passUntil("01-01 03:01")
 			store.Set(connectionRefused)
 			f.start("0 3 * * *", job)
-			pass(outage)
+			synctest.Sleep(outage)
 			store.Set()
-			pass(time.Minute)
+			synctest.Sleep(time.Minute)
 			stopOld()
-			pass(time.Hour)
+			synctest.Sleep(time.Hour)
 			f.wantCompleted(1)
 		})
 	}
@@ -71,12 +72,12 @@ func TestTickWhoseHolderCrashesLateIsReported(t *testing.T) {
 			go func() { // ends with the job
 				ended <- mw.Tick(t.Context(), holder, "invoices", at, at.Add(time.Hour), f.job(70*time.Minute))
 			}()
-			pass(time.Second)
+			synctest.Sleep(time.Second)
 			f.store = shared
 			failures := make(chan error, 10)
 			f.startIn("UTC", gocron.CronJob("0 * * * *", false), f.job(time.Second),
 				gocron.WithEventListeners(gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { failures <- err })))
-			pass(crash)
+			synctest.Sleep(crash)
 			link.Set(connectionRefused)
 			<-ended
 			f.passUntil("01-01 07:30")
@@ -110,11 +111,11 @@ func TestConcurrentRunsKeepTheirOwnLocks(t *testing.T) {
 		first := job.RunNow()
 		<-starting
 		store.Set()
-		pass(time.Second)
+		synctest.Sleep(time.Second)
 		if err := errors.Join(first, job.RunNow()); err != nil {
 			t.Fatal(err)
 		}
-		pass(time.Hour)
+		synctest.Sleep(time.Hour)
 		f.wantCompleted(1)
 	})
 }

@@ -36,7 +36,7 @@ func TestScheduleWithItsOwnZoneCanChangeOnAnyMachine(t *testing.T) {
 				t.Fatal(err)
 			}
 			scheduler.Start()
-			pass(3 * time.Hour)
+			synctest.Sleep(3 * time.Hour)
 		}
 		deploy("Europe/Berlin", "CRON_TZ=UTC 30 2 * * *")
 		deploy("America/New_York", "CRON_TZ=UTC 30 * * * *")

@@ -57,7 +57,7 @@ func TestDailyJobRunsOnceADayInAnyTimeZone(t *testing.T) {
 					}
 					scheduler.Start()
 				}
-				pass(48 * time.Hour)
+				synctest.Sleep(48 * time.Hour)
 				if runs.Load() != 2 || zoneErrors.Load() != c.zoneErrors {
 					t.Errorf("%d runs and %d errors in two days, want 2 and %d", runs.Load(), zoneErrors.Load(), c.zoneErrors)
 				}
