@@ -28,6 +28,7 @@ const MaxItemSize = 384 << 10
 //
 //   - quorum.ErrUnsupported: the deployment cannot keep these rules, such as a multi-primary cluster
 //   - quorum.ErrNotWritable: the server is read-only or full
+//   - quorum.ErrNoSchema: the table is missing; Locker.Init then calls the store's Setup(context.Context) error
 //   - fs.ErrPermission: the server rejected the credentials, or they lack a privilege
 //   - [ErrThrottled]: the clients exceed a rate limit
 //
@@ -88,6 +89,9 @@ type Status struct {
 	// creates the table again, so a later time than the recorded one starts a quarantine. An earlier one
 	// does not, because a server may report both for a while.
 	Created time.Time
+	// TableID is an alternative to Created. It identifies the table, is the same on all replicas, and differs after
+	// the table was created again. Any other value than the recorded one starts a quarantine.
+	TableID string
 	// Server identifies the server or cluster, to detect two members of a set that are the same. It
 	// may be empty.
 	Server string
@@ -117,7 +121,7 @@ type pollCombiner interface {
 	CombinesPolls()
 }
 
-// costlyReader is implemented by the MongoDB driver, whose Get takes three requests and a replicated write.
+// costlyReader is implemented by the MongoDB driver, whose Get takes four requests and a replicated write.
 // Its methods omit the reads on which no decision depends. It is not part of the API.
 type costlyReader interface {
 	// PeekItems returns the version of each item that the server has now, even if it is not committed.

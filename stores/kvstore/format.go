@@ -45,7 +45,8 @@ type record struct {
 	epoch    string // the server's epoch when the record was last written
 	complete int64  // the base for which no lock value is missing
 	state    model.Record
-	created  int64 // the latest [Status.Created] that the state accounts for, in microseconds; 0 if unknown
+	created  int64  // the latest [Status.Created] that the state accounts for, in microseconds; 0 if unknown
+	table    string // the [Status.TableID] that the state accounts for; empty if unknown
 }
 
 func (r *record) fields(c *codec) {
@@ -67,6 +68,9 @@ func (r *record) fields(c *codec) {
 	integer(c, &s.Moved, 0)
 	if c.optional('T', r.created != 0) {
 		integer(c, &r.created, 0)
+	}
+	if c.optional('I', r.table != "") {
+		c.text(&r.table)
 	}
 }
 

@@ -82,6 +82,19 @@ func TestCreationTimeIsAppendedToTheRecord(t *testing.T) {
 	}
 }
 
+func TestTableIDIsAppendedToTheRecord(t *testing.T) {
+	const stored = "01520000000000000000000000" + "49026964" // never change these bytes
+	want := record{table: "id"}
+	data := encode(&want)
+	if got := hex.EncodeToString(data); got != stored {
+		t.Errorf("the record is encoded as %s, want %s", got, stored)
+	}
+	var got record
+	if err := decode("key", Item{append(data, "a later field"...), "v"}, &got); err != nil || got != want {
+		t.Errorf("the record is decoded as %+v (%v), want %+v", got, err, want)
+	}
+}
+
 // A field that is added to the model would silently be lost in each write.
 func TestFormatCoversTheModel(t *testing.T) {
 	for _, c := range []struct {

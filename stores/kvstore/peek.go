@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
-// This file makes polls cheaper for a [costlyReader]. On MongoDB, a read on which a decision may depend takes three
+// This file makes polls cheaper for a [costlyReader]. On MongoDB, a read on which a decision may depend takes four
 // requests and a replicated write. A waiter that polls every 10 ms only needs to know whether the lock has changed, so
 // most of its polls are peeks: single requests, whose result may be outdated or uncommitted.
 

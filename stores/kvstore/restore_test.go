@@ -14,20 +14,37 @@ import (
 type dated struct {
 	kvstore.Driver
 	created time.Time
+	byID    bool // it reports only an identifier, which has no order
+}
+
+// onBothKinds runs a test with each way to recognize a table.
+func onBothKinds(t *testing.T, test func(s *scene, table *dated)) {
+	for name, byID := range map[string]bool{"Created": false, "TableID": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t)
+			test(s, &dated{s.server, origin, byID})
+		})
+	}
 }
 
 func (d *dated) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
 	items, status, err := d.Driver.Get(ctx, keys...)
 	status.Epoch, status.Created = "0", d.created // the server keeps running while the items are replaced
+	if d.byID {
+		status.Created, status.TableID = time.Time{}, d.created.String()
+	}
 	return items, status, err
 }
 
-// unaware is a client that neither reads nor keeps the creation time.
+// unaware is a client that neither reads nor keeps the creation time or the identifier.
 type unaware struct{ *dated }
 
 func (d unaware) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
 	items, status, err := d.dated.Get(ctx, keys...)
-	status.Created = time.Time{}
+	status.Created, status.TableID = time.Time{}, ""
+	for i := range items {
+		items[i].Value = kvstore.WithoutCreated(keys[i], items[i].Value)
+	}
 	return items, status, err
 }
 
@@ -57,9 +74,9 @@ func (s *scene) awaitRecovery(store *kvstore.Store) {
 	s.check(store.Raise(s.Context(), request(""), quorum.Raise{Quarantine: step.Quarantine, Step: step.Step}))
 }
 
-func TestRestoredDumpRepeatsNoToken(t *testing.T) {
-	s := newScene(t)
-	table := &dated{s.server, origin}
+func TestRestoredDumpRepeatsNoToken(t *testing.T) { onBothKinds(t, testRestoredDump) }
+
+func testRestoredDump(s *scene, table *dated) {
 	running := s.client(table)
 	s.use(running, "other")
 	load := s.dump(table)
@@ -70,16 +87,18 @@ func TestRestoredDumpRepeatsNoToken(t *testing.T) {
 		s.awaitRecovery(client)
 		token := s.use(client, "k")
 		if token <= last {
-			t.Errorf("token %d follows %d", token, last)
+			s.Errorf("token %d follows %d", token, last)
 		}
 		last = token
 		s.now = s.now.Add(time.Hour)
 	}
 }
 
-func TestClientsWithAndWithoutTheCreationTimeShareAStore(t *testing.T) {
-	s := newScene(t)
-	table := &dated{s.server, origin}
+func TestClientsWithAndWithoutTheRestoreCheckShareAStore(t *testing.T) {
+	onBothKinds(t, testSharedStore)
+}
+
+func testSharedStore(s *scene, table *dated) {
 	current, earlier := s.client(table), s.client(unaware{table})
 	for range 2 {
 		s.now = s.now.Add(time.Hour) // the next request rewrites the record
@@ -97,7 +116,7 @@ func TestClientsWithAndWithoutTheCreationTimeShareAStore(t *testing.T) {
 // After a chmod of its files, MariaDB reports the old time for each instance of the table that it has open.
 func TestAlternatingCreationTimesCauseOneQuarantine(t *testing.T) {
 	s := newScene(t)
-	outdated, updated := s.client(&dated{s.server, origin}), s.client(&dated{s.server, origin.Add(time.Second)})
+	outdated, updated := s.client(&dated{Driver: s.server, created: origin}), s.client(&dated{Driver: s.server, created: origin.Add(time.Second)})
 	s.use(outdated, "k")
 	s.wantQuarantine(updated)
 	s.awaitRecovery(outdated)
@@ -107,8 +126,8 @@ func TestAlternatingCreationTimesCauseOneQuarantine(t *testing.T) {
 
 func TestNewEpochAcceptsAnEarlierCreationTime(t *testing.T) {
 	s := newScene(t)
-	s.use(s.client(&dated{s.server, origin.Add(time.Hour)}), "k")
-	replica := &promoted{dated{s.server, origin}}
+	s.use(s.client(&dated{Driver: s.server, created: origin.Add(time.Hour)}), "k")
+	replica := &promoted{dated{Driver: s.server, created: origin}}
 	client := s.client(replica)
 	s.wantQuarantine(client)
 	s.awaitRecovery(client)

@@ -25,9 +25,10 @@ func TestAccessControl(t *testing.T) {
 	dsn := func(login, collection string) string {
 		return "mongodb://" + login + "@" + server.Addr() + "/locks?collection=" + collection
 	}
+	listing := bson.M{"resource": bson.M{"db": "locks", "collection": ""}, "actions": bson.A{"listCollections"}}
 	addUser := func(t *testing.T, user, collection string, actions ...string) string {
 		privilege := bson.M{"resource": bson.M{"db": "locks", "collection": collection}, "actions": actions}
-		check(t, root.RunCommand(t.Context(), bson.D{{Key: "createRole", Value: user}, {Key: "privileges", Value: bson.A{privilege}}, {Key: "roles", Value: bson.A{}}}).Err())
+		check(t, root.RunCommand(t.Context(), bson.D{{Key: "createRole", Value: user}, {Key: "privileges", Value: bson.A{privilege, listing}}, {Key: "roles", Value: bson.A{}}}).Err())
 		check(t, root.RunCommand(t.Context(), bson.D{{Key: "createUser", Value: user}, {Key: "pwd", Value: "s3cr@t"}, {Key: "roles", Value: bson.A{user}}}).Err())
 		return dsn(user+":s3cr%40t", collection)
 	}
@@ -64,6 +65,12 @@ func TestAccessControl(t *testing.T) {
 				t.Errorf("%v shows a password or a command", err)
 			}
 		}
+	})
+	t.Run("a user who could not detect a restore gets no lock", func(t *testing.T) {
+		blind := addUser(t, "blind", "blind", documented...)
+		check(t, root.RunCommand(t.Context(), bson.D{{Key: "revokePrivilegesFromRole", Value: "blind"}, {Key: "privileges", Value: bson.A{listing}}}).Err())
+		_, err := open(t, blind).Acquire(t.Context(), request("job"))
+		wantError(t, err, fs.ErrPermission, "listCollections on its database")
 	})
 	t.Run("a password can be rotated", func(t *testing.T) {
 		s, rotate := acceptance.OpenRotatable(t, mongostore.Opener(), addUser(t, "old", "rotated", documented...))

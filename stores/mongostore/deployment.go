@@ -83,9 +83,32 @@ func (d *driver) status(ctx context.Context) (kvstore.Status, error) {
 	if err != nil {
 		return kvstore.Status{}, err
 	}
+	id, err := d.collectionID(ctx)
+	if err != nil {
+		return kvstore.Status{}, err
+	}
 	d.primary.Store(h)
 	// A forced reconfiguration adds 10,000 to 109,999 to the version, and an ordinary one usually 1.
-	return kvstore.Status{Time: h.Time, Epoch: h.Set + "/" + strconv.FormatInt(h.SetVersion/10_000, 10), Server: h.Topology.Process.Hex()}, nil
+	epoch := h.Set + "/" + strconv.FormatInt(h.SetVersion/10_000, 10)
+	return kvstore.Status{Time: h.Time, Epoch: epoch, TableID: id, Server: h.Topology.Process.Hex()}, nil
+}
+
+// collectionID returns the collection's UUID, or "" if the collection does not exist. All members have the same
+// UUID, also after an initial sync, whereas mongorestore creates a collection with a new one.
+//
+// The parameter collectionUUID of find could save this request, but it is undocumented, and neither MongoDB 5.0 nor
+// a client with a strict API version can use it.
+func (d *driver) collectionID(ctx context.Context) (string, error) {
+	var r struct {
+		Cursor struct {
+			Batch []struct{ Info struct{ UUID bson.Binary } } `bson:"firstBatch"`
+		}
+	}
+	err := d.run(ctx, bson.D{{Key: "listCollections", Value: 1}, {Key: "filter", Value: bson.M{"name": d.collection}}}, &r)
+	if err != nil || len(r.Cursor.Batch) == 0 {
+		return "", err
+	}
+	return string(r.Cursor.Batch[0].Info.UUID.Data), nil
 }
 
 // findPrimary waits for a primary and checks it. If the client knows why there is none, the wait ends

@@ -21,15 +21,17 @@
 //     keeps the epoch, but changes the clock; see [ClockSkew]. A forced reconfiguration can lose
 //     acknowledged writes, and changes the epoch. So does any reconfiguration that takes the
 //     configuration version to the next multiple of 10,000.
+//   - The collection's UUID is also read after the read. A restored dump has a new one, unless it is loaded
+//     into the existing collection or with --preserveUUID, and so starts a quarantine.
 //
 // If minSnapshotHistoryWindowInSeconds is below a few seconds, requests can fail with SnapshotTooOld. If
 // writeConcernMajorityJournalDefault is false, a read-only user may see a write that a crash later loses.
 //
 // # Requests
 //
-// Without conflicts, an acquisition or a renewal takes a write, a find and a hello, and a release takes
-// only the write. An inspection or a poll takes the same three requests, and writes the barrier document.
-// Each of these operations waits for one majority commit. Most polls within 100 ms of a three-request
+// Without conflicts, an acquisition or a renewal takes a write, a find, a hello and a listCollections, and a
+// release takes only the write. An inspection or a poll takes the same four requests, and writes the barrier document.
+// Each of these operations waits for one majority commit. Most polls within 100 ms of a four-request
 // operation take only a find.
 //
 // A client monitors each member over two connections, and opens up to 32 more to the primary. The driver

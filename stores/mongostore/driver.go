@@ -27,7 +27,7 @@ const (
 	barriers = 64 // concurrent updates of one document would conflict
 )
 
-// driver implements [kvstore.Driver] and [kvstore.Pipeliner]. PutGet takes three round trips, but
+// driver implements [kvstore.Driver] and [kvstore.Pipeliner]. PutGet takes four round trips, but
 // commits once, where Put and Get would commit twice.
 type driver struct {
 	client               func(context.Context) (*mongo.Client, error)

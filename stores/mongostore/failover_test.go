@@ -28,6 +28,7 @@ func TestFailover(t *testing.T) {
 	}{
 		{"a secondary is rejected", testSecondary},
 		{"leases outlast elections", testElections},
+		{"an initial sync starts no quarantine", testInitialSync},
 		{"a primary without a majority confirms nothing", testIsolatedPrimary},
 		{"a forced reconfiguration starts a quarantine", testForcedReconfiguration},
 	} {
@@ -119,6 +120,22 @@ func testElections(t *testing.T, set *testserver.MongoDBReplicaSet) {
 	workers.Wait()
 	section.Check(t, section.Entries())
 	check(t, held.Release(t.Context()))
+}
+
+// testInitialSync promotes a member that has copied the collection from the others.
+func testInitialSync(t *testing.T, set *testserver.MongoDBReplicaSet) {
+	s, r := open(t, set.DSN()+"&collection=synced"), request("job")
+	acceptance.DeclareNew(t, s.(quorum.HighWater), r)
+	acceptance.MustAcquire(t, s, r)
+	copier := (set.AwaitHealthy() + 1) % 3
+	set.Members[copier].Stop()
+	set.Members[copier].Wipe()
+	set.AwaitHealthy()
+	acceptance.Await(t, "the promotion", func() bool {
+		_, err := set.Members[copier].Run("replSetStepUp", 1)
+		return err == nil && set.AwaitHealthy() == copier
+	})
+	acceptance.AwaitRenewal(t, s, r)
 }
 
 // testIsolatedPrimary takes the majority from a primary, which then cannot tell whether it was

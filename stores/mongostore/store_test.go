@@ -48,6 +48,7 @@ func TestOneMember(t *testing.T) {
 		{"connection failures name their cause", testConnectionFailures},
 		{"a connection that was dropped while idle costs no call", testStaleConnection},
 		{"a distant server's timeout names CallLimit", testDistantServer},
+		{"a restored dump starts a quarantine", testRestoredDump},
 		{"two members on one replica set", testSameServer},
 		{"SRV", testSRV},
 		{"a stalled server", testStalledServer},
@@ -81,9 +82,9 @@ func testRequestsPerLock(t *testing.T, server *testserver.MongoDB) {
 	keys := 0
 	acquire, release := func() { acceptance.MustAcquire(t, s, r) }, func() { acceptance.MustRelease(t, s, r) }
 	fresh := func() { keys++; r = request(fmt.Sprint(keys)) }
-	want("the acquisition of a new key", "insert find hello", fresh, acquire)
-	want("the acquisition of a cached key", "update find hello", func() { fresh(); acquire(); release(); r = request(r.Key) }, acquire)
-	want("a renewal", "update find hello", func() { fresh(); acquire() }, func() { acceptance.MustExtend(t, s, r) })
+	want("the acquisition of a new key", "insert find hello listCollections", fresh, acquire)
+	want("the acquisition of a cached key", "update find hello listCollections", func() { fresh(); acquire(); release(); r = request(r.Key) }, acquire)
+	want("a renewal", "update find hello listCollections", func() { fresh(); acquire() }, func() { acceptance.MustExtend(t, s, r) })
 	want("a release", "update", func() { fresh(); acquire() }, release)
 	share := func() {
 		fresh()
@@ -94,13 +95,13 @@ func testRequestsPerLock(t *testing.T, server *testserver.MongoDB) {
 	}
 	want("the release of a lock with another holder", "update", share, release)
 	other := withSlowClocks(t, mongostore.NewDriver(c))
-	want("such a release after a conflict", "update update find hello update", func() { share(); acceptance.MustExtend(t, other, r) }, release)
+	want("such a release after a conflict", "update update find hello listCollections update", func() { share(); acceptance.MustExtend(t, other, r) }, release)
 	want("a poll after a write", "find", func() { fresh(); acquire() }, func() {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		check(t, s.Watch(ctx, r, func(quorum.Wake) { cancel() }))
 	})
-	want("a read", "update find hello", fresh, func() {
+	want("a read", "update find hello listCollections", fresh, func() {
 		_, err := s.Inspect(t.Context(), r)
 		check(t, err)
 	})
@@ -152,7 +153,8 @@ func testClientSettings(t *testing.T, server *testserver.MongoDB) {
 		w, _ := c.Command.Lookup("writeConcern", "w").StringValueOK()
 		journal, _ := c.Command.Lookup("writeConcern", "j").BooleanOK()
 		level, _ := c.Command.Lookup("readConcern", "level").StringValueOK()
-		if c.CommandName != "hello" && level != "snapshot" && (w != "majority" || !journal) {
+		readsStatus := c.CommandName == "hello" || c.CommandName == "listCollections"
+		if !readsStatus && level != "snapshot" && (w != "majority" || !journal) {
 			t.Errorf("unsafe command %s", c.Command)
 		}
 	}
