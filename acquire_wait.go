@@ -70,7 +70,7 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 		l.machine.Cancel(now, core.EndDecided) // queuing would deadlock: the writer is waiting for this reader's caller
 		return
 	}
-	if set := l.backend().set; why == core.FailureNoQuorum && set.unsuitable(set.votes(l.d, l.machine.Quorum().View)) {
+	if why == core.FailureNoQuorum && l.metUnsuitableStores() {
 		l.machine.Cancel(now, core.EndDecided) // waiting cannot help
 		return
 	}

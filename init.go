@@ -22,7 +22,8 @@ import (
 //
 // A store that was never used looks like one that lost its data, so it is in quarantine and
 // does not vote for MaxTTL. If every store responds and none shows that the set was used
-// before, Init initializes the named stores, or all of them, and they vote immediately.
+// before, Init initializes the named stores, or all of them, and they vote immediately. It first calls
+// the Setup method of any store that reports [ErrNoSchema], so do not call it during a restore.
 //
 // Otherwise Init waits until a quorum votes or ctx is canceled. That takes about MaxTTL for a
 // new set with an unreachable minority, and up to twice as long for a set that was in use.
@@ -53,7 +54,7 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 	var votes []Vote
 	lookedNew := false
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		s := b.recovery.Survey(ctx)
+		s, _ := b.surveyAfterSetup(ctx, nil) // the records have the errors
 		if s.IsNew() {
 			return b.initialize(ctx, stores)
 		}
@@ -91,6 +92,40 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 	}
 }
 
+// setupStore is implemented by a store that can report [ErrNoSchema].
+type setupStore interface {
+	Setup(ctx context.Context) error
+}
+
+// setupLimit bounds the creation of a schema, which can take far longer than a request.
+const setupLimit = 30 * time.Second
+
+// surveyAfterSetup creates the missing schemas of the named stores, or of all, and surveys all stores. It returns
+// the errors of Setup, and also puts them in the records.
+func (b *backend) surveyAfterSetup(ctx context.Context, names []string) (_ *recovery.Survey, err error) {
+	s := b.recovery.Survey(ctx)
+	if !slices.ContainsFunc(s.Records, lacksSchema) {
+		return s, nil
+	}
+	setups := fanOut(ctx, setupLimit, b.set.leaves, func(ctx context.Context, m Store) (struct{}, error) {
+		record := s.Records[slices.IndexFunc(b.set.leaves, func(leaf Store) bool { return leaf.Name() == m.Name() })]
+		selected := len(names) == 0 || slices.Contains(names, m.Name())
+		if store, ok := As[setupStore](m); ok && selected && lacksSchema(record) {
+			return struct{}{}, store.Setup(ctx)
+		}
+		return struct{}{}, nil
+	})
+	s = b.recovery.Survey(ctx)
+	for i, r := range s.Records {
+		if lacksSchema(r) && setups[i].Err != nil {
+			s.Records[i].Err, err = setups[i].Err, errors.Join(err, setups[i].Err)
+		}
+	}
+	return s, err
+}
+
+func lacksSchema(r recovery.Record) bool { return errors.Is(r.Err, ErrNoSchema) }
+
 // errUnusableStores is the [ErrNoQuorum] of an Init that waiting would not help.
 var errUnusableStores = &specificError{"stores are unusable as configured", ErrNoQuorum}
 
@@ -98,7 +133,8 @@ var errUnusableStores = &specificError{"stores are unusable as configured", ErrN
 // initialization of a new set. In a set that was in use, the others may still recover without them.
 func (b *backend) needsOperator(s *recovery.Survey) bool {
 	unusable := func(r recovery.Record) bool {
-		return errors.Is(r.Err, ErrUnsupported) || errors.Is(r.Err, ErrInvalidOption) || errors.Is(r.Err, ErrInvalidTTL) || isDenied(r.Err)
+		return errors.Is(r.Err, ErrUnsupported) || errors.Is(r.Err, ErrInvalidOption) || errors.Is(r.Err, ErrInvalidTTL) ||
+			isDenied(r.Err) || lacksSchema(r)
 	}
 	if !b.set.shape.IsQuorum(func(i int) bool { return !unusable(s.Records[i]) }) {
 		return true
@@ -140,8 +176,8 @@ func (b *backend) surveyVotes(s *recovery.Survey) []Vote {
 
 // ForceInit initializes stores that may have been used, so that they vote immediately. Stores that
 // already vote are unaffected. Without names it applies to all stores, unless one serves another
-// set, whose clients may hold locks. It then changes nothing and returns [ErrMismatch]; use
-// [Change] to migrate from that set.
+// set, whose clients may hold locks. It then initializes none and returns [ErrMismatch]; use
+// [Change] to migrate from that set. Like Init, it creates missing schemas, even in that case.
 //
 // Use it only when no lock is held in these stores. If one of them has lost a lock that is still
 // held, ForceInit admits a second holder. If the stores that respond are a quorum and have no lock
@@ -154,14 +190,13 @@ func (b *backend) forceInit(ctx context.Context, stores []string) error {
 	if err := b.require(ctx); err != nil {
 		return b.opError("init", "", err)
 	}
-	if len(stores) == 0 {
-		if s := b.recovery.Survey(ctx); s.Mismatch {
-			failed := b.opError("init", "", ErrMismatch)
-			failed.Votes = b.surveyVotes(s)
-			return failed
-		}
+	s, setupErr := b.surveyAfterSetup(ctx, stores)
+	if s.Mismatch && len(stores) == 0 {
+		failed := b.opError("init", "", ErrMismatch)
+		failed.Votes = b.surveyVotes(s)
+		return failed
 	}
-	return b.initialize(ctx, stores)
+	return errors.Join(setupErr, b.initialize(ctx, stores))
 }
 
 // initialize ends the quarantines of the named stores, or of all, immediately.
@@ -190,8 +225,8 @@ func (b *backend) reportAdvice() {
 // indicates prior use if it:
 //
 //   - is quarantined but still has its record, such as a server that restarted with its data
-//   - votes while another is quarantined, because it was used or initialized before, or is of
-//     a kind that votes from the start
+//   - votes while another is quarantined or lacks its schema, because it was used or initialized
+//     before, or is of a kind that votes from the start
 //   - is configured for different members, strategy or MaxTTL
 //
 // A store that lost all its data, or does not respond within [ReleaseLimit], provides no evidence.
@@ -208,7 +243,7 @@ func (l *Locker) Used(ctx context.Context) ([]string, error) {
 		}
 		return nil
 	})
-	if !s.Quarantined {
+	if !s.Quarantined && !slices.ContainsFunc(s.Records, lacksSchema) {
 		return nil, nil // no store responded, or none needs initializing
 	}
 	return s.Used, nil

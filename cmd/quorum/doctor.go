@@ -92,6 +92,7 @@ func diagnose(ctx context.Context, stores *storeFlags, asJSON bool, stdout, stde
 		return err
 	}
 	defer s.close(ctx)
+	s.setUpStores(ctx, stderr)
 	s.reporter.showsLoss.Store(true)
 	findings, last, err := s.examine(ctx, stderr)
 	if err == nil && slices.ContainsFunc(findings, func(f finding) bool { return f.measured && f.severity != healthy }) {

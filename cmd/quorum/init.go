@@ -42,7 +42,7 @@ func newInit() *cobra.Command {
 
 A new store is indistinguishable from one that has lost its data, so it is
 quarantined for --max-ttl in case a lock that it granted is still held. init
-ends that wait.
+ends that wait. It also creates missing tables in PostgreSQL and MySQL.
 
 Run init once, when you provision the servers. Do not put it in a startup
 script: after all servers have lost their data, it would let a second client
@@ -53,8 +53,8 @@ If any has been used before, it changes nothing and waits until a quorum can
 vote. It does not wait for a store that rejects the credentials or is otherwise
 unusable as configured.
 
-Do not run init on servers that are to replace or join existing stores; quorum
-change apply initializes them.
+Do not run init on servers that are to replace or join existing stores. quorum
+doctor creates their tables, and quorum change apply initializes added servers.
 
 --again initializes the stores even if they have been used. Use it only if no
 locks are held; otherwise two clients could hold the same lock.

@@ -32,7 +32,7 @@ func withoutOutcome(err error) error {
 	}
 	// The outcome is deeper in the chain, so only the message and the kind can be kept.
 	plain := errors.New(err.Error())
-	for _, kind := range []error{quorum.ErrUnsupported, quorum.ErrNotWritable, fs.ErrPermission, ErrThrottled} {
+	for _, kind := range []error{quorum.ErrUnsupported, quorum.ErrNotWritable, quorum.ErrNoSchema, fs.ErrPermission, ErrThrottled} {
 		if errors.Is(err, kind) {
 			plain = request.Classify(plain, kind)
 		}

@@ -133,7 +133,7 @@ func TestAcceptance(t *testing.T) {
 		for i, n := range nodes {
 			table := newName()
 			s := setUp(t, open(t, n.DSN()+"?table="+table+"&name="+"abc"[i:i+1]))
-			members = append(members, acceptance.Member{Store: s, Forget: func() { n.Exec(t, "DROP TABLE IF EXISTS "+table) }})
+			members = append(members, acceptance.Member{Store: s, Forget: func() { n.Exec(t, "TRUNCATE "+table) }})
 		}
 		return members
 	}}.Run(t)

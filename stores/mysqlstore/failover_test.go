@@ -149,7 +149,7 @@ func TestOldAndNewConnectionsHaveTheSameEpoch(t *testing.T) {
 		}
 		return status.Epoch
 	}
-	old := open(t, n.DSN())
+	old := setUp(t, open(t, n.DSN()))
 	epoch(old)
 	n.Exec(t, "SET GLOBAL server_id = 4242")
 	if a, b := epoch(old), epoch(open(t, n.DSN())); a != b {
@@ -169,6 +169,7 @@ func TestRestartAndWipeStartAQuarantine(t *testing.T) {
 		}
 		time.Sleep(time.Second) // the resolution of the server's start time
 		fault()
+		acceptance.SetUp(t, s)
 		wantQuarantine(t, s, "other")
 	}
 }

@@ -35,8 +35,8 @@ import (
 // stores do not. Unlike in some clients, useSSL=true or a CA file without a mode means tls=true.
 // The mode REQUIRED means skip-verify.
 //
-// The store runs [Store.Setup] when a call finds the table missing, and opens up to 16 connections,
-// which Close closes. The default name consists of the scheme, address and database, and the table
+// Calls fail with [quorum.ErrNoSchema] until [quorum.Locker.Init] or [Store.Setup] has created the table. The store
+// opens up to 16 connections, which Close closes. The default name consists of the scheme, address and database, and the table
 // unless it is the default.
 func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"mysql", "mariadb"}, Open: open, Name: nameOf}

@@ -65,6 +65,19 @@ func TestRestoredDumpCausesAQuarantine(t *testing.T) {
 	})
 }
 
+func TestOnlyInitAndSetupCreateTheTable(t *testing.T) {
+	onBoth(t, func(t *testing.T, f *flavor) {
+		n, table := f.shared(t), newName()
+		acceptance.MissingSchema{
+			Store: open(t, at(n.Addr, table)+"&allow_volatile=true"),
+			Exists: func() bool {
+				return n.Value(t, "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = '"+table+"'") != "0"
+			},
+			Drop: func() { n.Exec(t, "DROP TABLE "+table) },
+		}.Run(t)
+	})
+}
+
 func TestRoutineMaintenanceCausesNoQuarantine(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *flavor) {
 		n, table := f.shared(t), newName()

@@ -105,8 +105,8 @@ func TestUnsafeServersAreRejected(t *testing.T) {
 			defer n.Exec(t, "SET GLOBAL read_only = 0")
 			_, created := d.Put(t.Context(), "test.b", []byte("2"), "")
 			_, updated := d.Put(t.Context(), "test.a", []byte("2"), version)
-			_, _, read := open(t, at(n.Addr, missing)).Driver().Get(t.Context(), "test.a")
-			for _, err := range []error{created, updated, d.Delete(t.Context(), "test.a", version), read} {
+			setup := open(t, at(n.Addr, missing)).Setup(t.Context())
+			for _, err := range []error{created, updated, d.Delete(t.Context(), "test.a", version), setup} {
 				wantError(t, err, quorum.ErrNotWritable, "read-only replica")
 				acceptance.WantOutcome(t, err, quorum.OutcomeUndelivered)
 			}

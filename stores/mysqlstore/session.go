@@ -113,11 +113,6 @@ func (t *table) do(ctx context.Context, write, read string) (result, error) {
 		// A write without a read may return before the inspection, so it must not claim one.
 		due := last == nil || (read != "" && t.claimInspection(last))
 		r, err := s.request(ctx, write, read, due)
-		if t.owned && !s.applied && number(err) == errNoTable {
-			if err = s.setup(ctx); err == nil {
-				r, err = s.request(ctx, write, read, true)
-			}
-		}
 		for !s.applied && (number(err) == errDeadlock || number(err) == errRowChanged) { // rolled back in favor of another write
 			r, err = s.request(ctx, write, read, true)
 		}

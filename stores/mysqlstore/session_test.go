@@ -36,7 +36,7 @@ func TestRoundTripsPerLock(t *testing.T) {
 		} {
 			t.Run(c.name, func(t *testing.T) {
 				proxy, table := testserver.NewProxy(t, n.Addr), newName()
-				s := open(t, at(proxy.Addr, table))
+				s := setUp(t, open(t, at(proxy.Addr, table)))
 				if c.parameters != "" {
 					s = setUp(t, onPool(t, pool(t, proxy.Addr, c.parameters), table))
 				}
@@ -103,7 +103,7 @@ func TestSessionsOfTheApplication(t *testing.T) {
 		}
 		s := onPool(t, db, table)
 		_, _, err := s.Driver().Get(t.Context(), "test.a")
-		wantError(t, err, nil, "call Store.Setup")
+		wantError(t, err, quorum.ErrNoSchema, "Store.Setup")
 		d := setUp(t, s).Driver()
 
 		t.Run("uncommitted rows are not read", func(t *testing.T) {

@@ -57,8 +57,8 @@ func newStore(name string, t *table, options []Option) (*Store, error) {
 }
 
 // Setup checks the server, and creates the store's table if it is missing. Any number of processes
-// may call it at any time. If the table exists, Setup only reads. It waits up to a minute for a table that
-// another session has locked or is creating.
+// may call it concurrently, but not while a dump is being loaded. If the table exists, Setup only reads. It waits
+// up to a minute for a table that another session has locked or is creating. No other method creates the table.
 func (s *Store) Setup(ctx context.Context) error {
 	setup := func(ctx context.Context, c *session) (result, error) { return result{}, c.setup(ctx) }
 	for began := time.Now(); ; {

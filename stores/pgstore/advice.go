@@ -19,7 +19,7 @@ func (s *Store) Advice() []string {
 	case fullPageWritesOff:
 		all = append(all, "full_page_writes is off, so a machine crash can corrupt tables; turn it on")
 	}
-	if s.needsOwner(s.restoreCheck.Load()) {
+	if needsOwner(s.restoreCheck.Load()) {
 		all = append(all, "schema "+s.schema+" cannot detect a restored dump, after which two clients could hold one lock; "+
 			"call Setup or run quorum doctor as the owner of its tables, while no dump is running")
 	}
@@ -51,11 +51,11 @@ const publicCause = "because the DSN has schema=public, as Prisma's connection s
 // functions exist from Setup or an acquisition.
 func (s *Store) Hints() []string {
 	var all []string
-	const install = "run Setup or acquire a lock with the CLI as the schema's owner, and grant EXECUTE on "
-	if s.needsOwner(s.fast.Load()) {
+	const install = "call Setup or run quorum doctor as the schema's owner, and grant EXECUTE on "
+	if needsOwner(s.fast.Load()) {
 		all = append(all, "locks are slower because the functions "+s.schema+".*_v2 are missing or not executable; "+install+"them")
 	}
-	if s.needsOwner(s.tickets.Load()) {
+	if needsOwner(s.tickets.Load()) {
 		all = append(all, "the order of waiters depends on the server's clock because the function "+s.schema+
 			".ticket_v3 is missing or not executable; "+install+"it")
 	}
@@ -67,6 +67,4 @@ func (s *Store) Hints() []string {
 }
 
 // needsOwner reports whether functions in the given state stay unusable until the schema's owner acts.
-func (s *Store) needsOwner(state fastState) bool {
-	return state == fastUnavailable || (state == fastInstallable && !s.autoSetup)
-}
+func needsOwner(state fastState) bool { return state == fastUnavailable || state == fastInstallable }

@@ -43,8 +43,8 @@ import (
 // Credentials can be rotated while locks are held. The store keeps a connection open for
 // renewals, and reads the passfile, service file and certificates for each new connection.
 //
-// The store runs [Store.Setup] when a call finds tables or functions missing. [Store.Close]
-// closes the pool. The default name consists of the scheme, host and database, and the
+// Calls fail with [quorum.ErrNoSchema] until [quorum.Locker.Init] or [Store.Setup] has created the tables.
+// [Store.Close] closes the pool. The default name consists of the scheme, host and database, and the
 // schema unless it is the default.
 func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"postgres", "postgresql"}, Open: open, Name: nameOf}
@@ -101,7 +101,6 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	}
 	source.OnNewUser = pool.Reset // the open connections would lose their permissions with the previous role
 	s.owned = pool
-	s.autoSetup = true
 	s.publicFromDSN = s.schema == "public"
 	s.idleTimeout = config.MaxConnIdleTime
 	s.allowsPlaintext = (query.Has("sslrootcert") || query.Has("sslcert")) && slices.ContainsFunc(slices.Concat(hosts...), plaintext)

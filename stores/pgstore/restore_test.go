@@ -119,14 +119,13 @@ func TestRestoreCheckIsAddedWhileOtherRolesUseTheSchema(t *testing.T) {
 	mustAcquire(t, limited, held)
 
 	upgrading := acceptance.MustOpen(t, pgstore.Opener(), adminURL+"&schema="+schema).(*pgstore.Store)
-	useNewKeys(t, upgrading, 1, 1)
+	acceptance.SetUp(t, upgrading)
 	wantNoAdviceAbout(t, upgrading, "dump")
 	reader := newRequest("read", owner())
 	reader.Mode = quorum.ModeShared
-	await(t, "the upgrade", func() bool {
-		mustAcquire(t, limited, reader)
-		return !warnsOfDumps(limited)
-	})
+	if mustAcquire(t, limited, reader); warnsOfDumps(limited) {
+		t.Errorf("after the upgrade, Advice = %q", limited.Advice())
+	}
 	acceptance.MustExtend(t, limited, held)
 
 	shared(t).Restore(t, shared(t).Dump(t, "--schema", schema, "--clean"))

@@ -3,21 +3,20 @@ package pgstore
 import (
 	"context"
 	"fmt"
-	"time"
+	"io/fs"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
 // setupLock is the advisory lock that a Setup holds until the end of its transaction,
 // so that no two run at the same time.
 const setupLock int64 = 0x71756f72756d // "quorum"
 
-// setupLimit bounds a Setup that the store runs by itself.
-const setupLimit = 30 * time.Second
-
 // Setup creates the store's schema, tables and functions, or adds those that are
-// missing. It changes no lock, and any number of processes may call it at any time.
-// If nothing is missing it only reads.
+// missing. It changes no lock, and any number of processes may call it concurrently.
+// If nothing is missing it only reads. No other method changes the schema. Do not call Setup
+// while a dump is being restored, which would then fail.
 //
 // The owner of the lock table becomes the owner of what Setup adds, so that a short-lived role
 // that inherits from it can be dropped later. Setup also transfers optional functions that
@@ -31,29 +30,16 @@ const setupLimit = 30 * time.Second
 // table, and lets everyone execute the function that checks a restore.
 // docs/stores/postgresql.md lists what other users need.
 func (s *Store) Setup(ctx context.Context) error {
-	locks, err := s.setup(ctx)
-	if locks {
-		return nil
-	}
-	return err
-}
-
-// setup implements Setup. locks reports whether locks work despite an error.
-func (s *Store) setup(ctx context.Context) (locks bool, err error) {
 	s.setupMu.Lock()
 	defer s.setupMu.Unlock()
-	err = skipClosed(ctx, func() (err error) {
-		locks, err = s.setupOnce(ctx)
-		return err
-	})
-	return locks, err
+	return skipClosed(ctx, func() error { return s.setupOnce(ctx) })
 }
 
-// setupOnce is setup on one connection. It installs only what is missing, so it can be repeated.
-func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
+// setupOnce is Setup on one connection. It installs only what is missing, so it can be repeated.
+func (s *Store) setupOnce(ctx context.Context) error {
 	c, err := s.connect(ctx, 0)
 	if err != nil {
-		return false, s.setupError(quorum.Undelivered(err))
+		return s.setupError(quorum.Undelivered(err))
 	}
 	defer c.done()
 	// A script is one transaction, so a failure leaves nothing behind.
@@ -61,20 +47,23 @@ func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 		return c.script(ctx, fmt.Sprintf("select pg_advisory_xact_lock(%d);\n%s%s", setupLock, script, s.sql.transfer))
 	}
 	var version string
-	var values, creates, transfersFast, transfersTicket bool
+	var tables, values, creates, transfersFast, transfersTicket bool
 	var fast, tickets, restoreCheck fastState
 	err = c.row(ctx, query{text: s.sql.readVersion, into: []any{
-		&version, &values, &creates, &fast, &tickets, &restoreCheck, &transfersFast, &transfersTicket,
+		&version, &tables, &values, &creates, &fast, &tickets, &restoreCheck, &transfersFast, &transfersTicket,
 	}})
 	if err != nil && !missing(err) {
-		return false, s.setupError(err)
+		return s.setupError(err)
+	}
+	if err == nil && !tables { // a new lock table next to the old record would forget locks without a quarantine
+		return s.setupError(fmt.Errorf("%w: schema %s has functions but lacks tables; %s", quorum.ErrUnsupported, s.schema, finishRestore))
 	}
 	if err != nil || version != s.sql.version {
 		if err := install(s.sql.setup + s.sql.makeFast + s.sql.makeTicket + s.sql.makeRestoreCheck); err != nil {
 			if err = diagnose(ctx, c, err); readOnly(err) {
 				c.discard()
 			}
-			return false, s.setupError(err)
+			return s.setupError(err)
 		}
 		s.createdTables.Store(version == "")
 		values = true
@@ -93,38 +82,16 @@ func (s *Store) setupOnce(ctx context.Context) (locks bool, err error) {
 	s.fast.Store(installOptional(s.sql.makeFast, fast, transfersFast))
 	s.tickets.Store(installOptional(s.sql.makeTicket, tickets, transfersTicket))
 	s.restoreCheck.Store(installOptional(s.sql.makeRestoreCheck, restoreCheck, false))
-	switch {
-	case values:
-		return true, nil
-	case !creates:
-		return true, s.member.Unsent(noValueTable(s.schema))
+	if !values && creates {
+		_ = install(s.sql.makeValues) // locks work without the table, and operations on values report that it is missing
 	}
-	if err := install(s.sql.makeValues); err != nil {
-		return true, s.setupError(err)
-	}
-	return true, nil
-}
-
-// sharedSetup runs Setup, which continues if ctx is canceled: a timeout that suffices for
-// a call may always be too short for Setup.
-func (s *Store) sharedSetup(ctx context.Context) error {
-	done := s.setups.DoChan("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setupLimit)
-		defer cancel()
-		_, err := s.setup(ctx)
-		return nil, err
-	})
-	select {
-	case result := <-done:
-		return result.Err
-	case <-ctx.Done():
-		return fmt.Errorf("create the tables: %w", ctx.Err())
-	}
+	return nil
 }
 
 func (s *Store) setupError(err error) error {
 	if denied(err) {
-		err = fmt.Errorf("the user may not create the schema %s or replace its functions; run Setup as the schema's owner: %w", s.schema, err)
+		err = fmt.Errorf("the user may not create the schema %s or replace its functions; grant it CREATE on the database, or connect as the schema's owner: %w",
+			s.schema, request.Classify(err, fs.ErrPermission))
 	} else {
 		err = withRemedy(err)
 	}

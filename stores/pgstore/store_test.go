@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -76,10 +77,10 @@ func TestSetupWithoutPrivileges(t *testing.T) {
 	}
 	_, err = other.Acquire(t.Context(), newRequest("k", owner()))
 	wantOutcome(t, err, quorum.OutcomeUndelivered)
-	if !strings.Contains(err.Error(), "call Setup") {
-		t.Errorf("Acquire without tables = %v, want advice to call Setup", err)
+	if !errors.Is(err, quorum.ErrNoSchema) {
+		t.Errorf("Acquire without tables = %v, want ErrNoSchema", err)
 	}
-	if err := other.Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "may not create the schema") {
+	if err := other.Setup(t.Context()); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "may not create the schema") {
 		t.Errorf("Setup without privileges = %v, want a permission error", err)
 	}
 }

@@ -73,8 +73,7 @@ func TestSchemaWithoutTheTicketFunctionWorksAndIsUpgraded(t *testing.T) {
 		}
 		wantNoAdviceAbout(t, s, "ticket_v3")
 	}
-	useNewKeys(t, acceptance.MustOpen(t, pgstore.Opener(), shared(t).URL()+"&schema="+schema), 1, 1)
-	await(t, "the function to be installed", func() bool { return one[bool](t, p, "select to_regproc($1) is not null", schema+".ticket_v3") })
+	acceptance.SetUp(t, admin)
 	last := queueAhead(t, admin, "k")
 	if _, err := withoutSetup(t, q, schema).Acquire(t.Context(), queued("k")); ticketOf(t, err) != last+1 {
 		t.Errorf("after the upgrade, the ticket is %d, want %d", ticketOf(t, err), last+1)

@@ -147,6 +147,7 @@ func (d deployment) nextToken(t *testing.T, dsns []string, initialize, awaitAll 
 		t.Fatal(err)
 	}
 	defer set.Close()
+	acceptance.SetUp(t, set.Members()...)
 	l, err := quorum.New(set, quorum.TTL(d.maxTTL), quorum.MaxTTL(d.maxTTL), quorum.CallLimit(d.maxTTL))
 	if err != nil {
 		t.Fatal(err)

@@ -157,11 +157,7 @@ func members(t *testing.T, servers []server) []acceptance.Member {
 	var all []acceptance.Member
 	for i, s := range servers {
 		m := s.member(t, fmt.Sprintf("%s-%d", s.kind, i), namespace)
-		if pg, ok := m.Store.(*pgstore.Store); ok {
-			if err := pg.Setup(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
+		acceptance.SetUp(t, m.Store)
 		all = append(all, m)
 	}
 	return all

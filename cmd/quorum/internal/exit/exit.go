@@ -98,7 +98,7 @@ func Code(err error) int {
 		return Mismatch
 	case errors.Is(err, quorum.ErrLost):
 		return Lost
-	case isAny(err, quorum.ErrNoQuorum, quorum.ErrExpired):
+	case isAny(err, quorum.ErrNoQuorum, quorum.ErrExpired, quorum.ErrNoSchema):
 		return Outage
 	case errors.Is(err, context.DeadlineExceeded) && errors.As(err, &op) && op.Op != "change": // the stores did not respond in time
 		return Outage

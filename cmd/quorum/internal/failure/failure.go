@@ -34,6 +34,7 @@ const (
 	Mismatch       Kind = "mismatch"
 	Duplicate      Kind = "duplicate"
 	Unsupported    Kind = "unsupported"
+	NoSchema       Kind = "no_schema"
 	Quarantined    Kind = "quarantined"
 	Other          Kind = "other"
 )
@@ -69,6 +70,8 @@ func ofLibrary(err error) Kind {
 		return Duplicate
 	case outcome == quorum.OutcomeQuarantined:
 		return Quarantined
+	case errors.Is(err, quorum.ErrNoSchema):
+		return NoSchema
 	case errors.Is(err, quorum.ErrUnsupported):
 		return Unsupported
 	case errors.Is(err, request.ErrLoginRejected) && !has[*neterror.TLSError](err): // PostgreSQL may reject a login for its certificate

@@ -99,7 +99,11 @@ var databaseFaults = []fault{
 	{name: "MySQL killed", kinds: mysqlOnly, begin: stopServer, end: restartServer},
 	{
 		name: "MySQL loses its data", kinds: mysqlOnly, begin: stopServer,
-		end: func(w *cluster, _ episode) { w.mysql().replica.Stop(); w.mysql().primary.Wipe() },
+		end: func(w *cluster, _ episode) {
+			w.mysql().replica.Stop()
+			w.mysql().primary.Wipe()
+			_ = open(w.t, w.log.settings, w.mysql().primary.DSN()).Close(w.t.Context()) // creates the table, as quorum doctor does
+		},
 		cleanUp: func(w *cluster, _ episode) {
 			w.mysql().replica.Wipe()
 			w.mysql().follow(w.t)
