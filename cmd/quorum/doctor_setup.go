@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -21,6 +20,7 @@ const setupLimit = 30 * time.Second
 
 // schemaStore is a store that can create and upgrade its tables.
 type schemaStore interface {
+	quorum.Store
 	quorum.Membership
 	Setup(ctx context.Context) error
 }
@@ -31,27 +31,17 @@ func (s *session) setUpStores(ctx context.Context, stderr io.Writer) {
 		if set == nil {
 			continue
 		}
-		members := set.store.Members()
-		reports := make([]string, len(members))
-		var all sync.WaitGroup
-		for i, m := range members {
+		for _, m := range set.store.Members() {
 			// A DynamoDB table is billed, so only the parameter create=true creates one.
 			if store, ok := quorum.As[schemaStore](m); ok && set.address(m.Name()).Scheme != "dynamodb" {
-				all.Go(func() { reports[i] = s.setUp(ctx, m.Name(), store, set.maxTTL) }) // ends within setupLimit
-			}
-		}
-		all.Wait()
-		for i, text := range reports {
-			if text != "" {
-				message(stderr, "store %s: %s", members[i].Name(), text)
+				s.setUp(ctx, store, set.maxTTL, stderr)
 			}
 		}
 	}
 }
 
-// setUp returns what the user should know about the Setup of one store, or "". It skips a store that has another
-// failure, which the examination reports.
-func (s *session) setUp(ctx context.Context, name string, store schemaStore, maxTTL time.Duration) string {
+// setUp skips a store that fails for another reason than a missing schema, because the examination reports that.
+func (s *session) setUp(ctx context.Context, store schemaStore, maxTTL time.Duration, stderr io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, setupLimit)
 	defer cancel()
 	limit := cmp.Or(s.callLimit, core.MaxDefaultCallLimit)
@@ -60,13 +50,11 @@ func (s *session) setUp(ctx context.Context, name string, store schemaStore, max
 	_, err := store.Serves(reading, quorum.Request{MaxTTL: maxTTL, Limit: limit})
 	missing := errors.Is(err, quorum.ErrNoSchema)
 	if err != nil && !missing {
-		return ""
+		return
 	}
 	if err := store.Setup(ctx); err != nil {
-		return "cannot set up the lock tables: " + view.RootCause(name, err)
+		message(stderr, "store %s: %s", store.Name(), view.RootCause(store.Name(), err))
+	} else if missing {
+		message(stderr, "store %s: created the lock tables", store.Name())
 	}
-	if missing {
-		return "created the lock tables"
-	}
-	return ""
 }

@@ -36,8 +36,8 @@ import (
 // The mode REQUIRED means skip-verify.
 //
 // Calls fail with [quorum.ErrNoSchema] until [quorum.Locker.Init] or [Store.Setup] has created the table. The store
-// opens up to 16 connections, which Close closes. The default name consists of the scheme, address and database, and the table
-// unless it is the default.
+// opens up to 16 connections, which Close closes. The default name consists of the scheme, address and database,
+// and the table unless it is the default.
 func Opener() quorum.Opener {
 	return quorum.Opener{Schemes: []string{"mysql", "mariadb"}, Open: open, Name: nameOf}
 }
