@@ -32,7 +32,7 @@ func (b *backend) volatility(leaf int) (reason string, known bool) {
 	return "", true
 }
 
-// isDurable reports whether a leaf is known to keep its values on disk or on a replica.
+// isDurable reports whether a leaf is known to keep its values on disk.
 func (b *backend) isDurable(leaf int) bool {
 	reason, known := b.volatility(leaf)
 	return known && reason == ""

@@ -51,6 +51,7 @@
 //     semaphore does not serve its waiters in order.
 //   - Volatile() (reason string, known bool) names the server setting with which a crash loses lock values,
 //     or returns "". It must not block, and known must be true once SwapValue has succeeded.
+//   - HidesPersistence() bool tells quorum doctor that Volatile could not read the server's settings.
 //   - Hints() []string returns suggestions that quorum doctor prints without failing.
 //   - HandoverHint(context.Context) string tells quorum doctor why handovers are slow, or returns "".
 //   - AddressProblem(context.Context) string tells quorum doctor that the address leads to several servers,

@@ -156,7 +156,7 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 	expired := view.Expired(limited)
 	findings = []finding{votingFinding(last)}
 	findings = append(findings, lossFindings(last)...)
-	findings = append(findings, durabilityFindings(last)...)
+	findings = append(findings, durabilityFindings(last, members)...)
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
 	}
@@ -194,16 +194,25 @@ func lossFindings(status *quorum.Status) []finding {
 
 // durabilityFindings says whether jobs can be recorded. A deployment that uses only locks needs no persistence, so
 // that does not affect the exit code.
-func durabilityFindings(status *quorum.Status) []finding {
+func durabilityFindings(status *quorum.Status, members []quorum.Store) (all []finding) {
+	for _, m := range members {
+		if s, ok := quorum.As[persistenceHider](m); ok && s.HidesPersistence() {
+			all = append(all, hintFinding(m.Name(), "cannot tell whether a crash would lose lock values and repeat --once jobs, because the server "+
+				"hides its persistence settings; both are allowed, so check that the server writes every change to disk"))
+		}
+	}
 	switch {
 	case status.VolatileErr != nil:
 		cause := strings.TrimPrefix(status.VolatileErr.Error(), quorum.ErrUnsupported.Error()+": ")
-		return []finding{hintFinding("", "plain locks need no persistence, but --once jobs and lock values are rejected, because "+view.Printable(cause))}
-	case status.Durable && status.Spare >= 0:
+		return append(all, hintFinding("", "plain locks need no persistence, but --once jobs and lock values are rejected, because "+view.Printable(cause)))
+	case status.Durable && status.Spare >= 0 && len(all) == 0:
 		return []finding{{severity: healthy, text: "--once jobs and lock values can be recorded"}}
 	}
-	return nil
+	return all
 }
+
+// persistenceHider is a store whose server can hide its persistence settings.
+type persistenceHider interface{ HidesPersistence() bool }
 
 // setupHinter is a store that suggests optional improvements to its setup.
 type setupHinter interface {

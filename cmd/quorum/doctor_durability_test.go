@@ -26,6 +26,18 @@ func TestVolatileServerIsHealthyButRunsNoJob(t *testing.T) {
 	run(t, set, "doctor").expect(0).output("--once jobs and lock values can be recorded")
 }
 
+func TestDoctorCannotTellWhetherAServerThatHidesItsSettingsIsVolatile(t *testing.T) {
+	t.Parallel()
+	const user = "user app on >secret ~* &* +@all -info +info|server +info|memory +info|replication"
+	set := "redis://app:secret@" + testserver.Redis(t, testserver.RedisConfig("appendonly no", user)).Addr + "?name=a"
+	run(t, set, "init", "--yes").expect(0)
+	run(t, set, "run", "--once", "v1", "job", "--", "echo", "ran").expect(0).output("ran")
+	r := run(t, set, "doctor").expect(0)
+	if r.output("cannot tell"); strings.Contains(r.stdout.String(), "can be recorded") {
+		t.Errorf("doctor vouches for the server:\n%s", r.stdout)
+	}
+}
+
 func TestStatusAndDoctorReportThatTheOnlyStoreMayHaveGoneBack(t *testing.T) {
 	t.Parallel()
 	node := testserver.Redis(t, testserver.RedisConfig("appendonly yes", "appendfsync always"))

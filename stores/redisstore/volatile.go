@@ -3,18 +3,18 @@ package redisstore
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
 
 // This file finds out whether a crash would lose lock values. For example, a server that only writes snapshots restarts
-// without the record of a job that completed a minute earlier, so the job would run again. The store reads the server's
-// settings along with requests for values, and the Locker rejects writes that would reach only such servers.
+// without the record of a job that completed a minute earlier, so the job would run again. Replicas do not help, because
+// they then copy the restarted server. The store reads the server's settings along with requests for values, and the Locker
+// rejects writes that would reach only such servers.
 
-// AllowVolatile permits lock values and [quorum.Locker.Once] on a server that has neither an append-only
-// file nor a replica. After a crash, values can then be missing or stale, and completed jobs can run again.
+// AllowVolatile permits lock values and [quorum.Locker.Once] on a server that has no append-only file.
+// After a crash, values can then be missing or stale, and completed jobs can run again.
 func AllowVolatile() Option {
 	return func(s *Store) error {
 		s.allowVolatile = true
@@ -24,38 +24,46 @@ func AllowVolatile() Option {
 
 // persistence is a reading of whether a node keeps its data through a crash.
 type persistence struct {
-	volatile bool
-	readAt   time.Time
+	aofEnabled string // "0" or "1", or "" if the server hides it
+	readAt     time.Time
 }
 
-// persistenceMaxAge is the age at which a reading is repeated. CONFIG SET and replicas can change it at any time.
+// persistenceMaxAge is the age at which a reading is repeated. CONFIG SET can change it at any time.
 const persistenceMaxAge = time.Second
 
 // Volatile returns why a crash of the server, or of a primary of the cluster, would lose lock values, or "".
 // known is true once SwapValue has succeeded.
 func (s *Store) Volatile() (reason string, known bool) {
-	if !s.checksPersistence() {
-		return "", true
+	settings := s.aofSettings()
+	if slices.Contains(settings, "0") {
+		reason = "the server has no append-only file, which replicas do not replace: " +
+			"run CONFIG SET appendonly yes, and only then add that to redis.conf (on a managed service, enable AOF persistence if it is offered)"
 	}
-	consider := func(_, n any) bool {
-		p := n.(*node).persistence.Load()
-		known = known || p != nil
-		if p != nil && p.volatile {
-			reason = "the server has no append-only file and no connected replica: run CONFIG SET appendonly yes, and only then add that to redis.conf"
+	return reason, len(settings) > 0 || !s.checksPersistence()
+}
+
+// HidesPersistence reports whether [Store.Volatile] trusts a server that does not show its persistence settings.
+func (s *Store) HidesPersistence() bool { return slices.Contains(s.aofSettings(), "") }
+
+// aofSettings returns the latest reading of each node that has been read.
+func (s *Store) aofSettings() (settings []string) {
+	add := func(_, n any) bool {
+		if p := n.(*node).persistence.Load(); p != nil {
+			settings = append(settings, p.aofEnabled)
 		}
 		return true
 	}
 	if s.single != nil {
-		consider(nil, s.single)
+		add(nil, s.single)
 	}
-	s.nodes.Range(consider)
-	return reason, known
+	s.nodes.Range(add)
+	return settings
 }
 
 func (s *Store) checksPersistence() bool { return !s.allowVolatile && s.runID == "" }
 
 // sendWithPersistence sends cmds, and reads the node's persistence in the same round trip if that is due.
-// The queries come first, so the node has responded to them if it has responded to any of cmds.
+// The query comes first, so the node has responded to it if it has responded to any of cmds.
 func (n *node) sendWithPersistence(ctx context.Context, cmds []*redis.Cmd) {
 	last := n.persistence.Load()
 	current := last != nil && time.Since(last.readAt) < persistenceMaxAge
@@ -63,25 +71,11 @@ func (n *node) sendWithPersistence(ctx context.Context, cmds []*redis.Cmd) {
 		n.batcher.sendNow(ctx, cmds)
 		return
 	}
-	disk, replication := redis.NewCmd(ctx, "info", "persistence"), redis.NewCmd(ctx, "info", "replication")
-	n.batcher.sendNow(ctx, append([]*redis.Cmd{disk, replication}, cmds...))
+	disk := redis.NewCmd(ctx, "info", "persistence")
+	n.batcher.sendNow(ctx, append([]*redis.Cmd{disk}, cmds...))
 	// A server that rejects everything, as while a script blocks it, has not hidden its settings.
 	serving := slices.ContainsFunc(cmds, func(c *redis.Cmd) bool { return c.Err() == nil })
-	if serving || (disk.Err() == nil && replication.Err() == nil) {
-		n.persistence.Store(&persistence{volatile: isVolatile(textOf(disk), textOf(replication)), readAt: time.Now()})
+	if text, err := disk.Text(); serving || err == nil {
+		n.persistence.Store(&persistence{aofEnabled: infoField(text, "aof_enabled"), readAt: time.Now()})
 	}
-}
-
-// textOf returns "" for a query that the server has rejected.
-func textOf(cmd *redis.Cmd) string {
-	text, _ := cmd.Text()
-	return text
-}
-
-// isVolatile interprets two sections of INFO. A server that hides them is trusted. Snapshots do not count,
-// because they are minutes old, and neither does a replica that is still receiving its first copy.
-func isVolatile(disk, replication string) bool {
-	hidesReplicas := infoNumber(replication, "connected_slaves") > 0 && infoField(replication, "slave0") == ""
-	hasReplica := hidesReplicas || strings.Contains(replication, "state=online")
-	return infoField(disk, "aof_enabled") == "0" && infoField(replication, "role") == "master" && !hasReplica
 }

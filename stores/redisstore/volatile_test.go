@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorum/stores/redisstore"
 )
 
-func TestJobsNeedAnAppendOnlyFileOrAReplica(t *testing.T) {
+func TestJobsNeedAnAppendOnlyFile(t *testing.T) {
 	volatile := testserver.RedisConfig("appendonly no", "repl-diskless-sync-delay 0")
 	check := func(t *testing.T, dsn string, fix func()) {
 		open := func(parameters string) quorum.Store {
@@ -26,13 +26,10 @@ func TestJobsNeedAnAppendOnlyFileOrAReplica(t *testing.T) {
 			}
 		}
 	}
-	t.Run("append-only file", func(t *testing.T) {
+	t.Run("primary with a replica", func(t *testing.T) {
 		node := testserver.Redis(t, volatile)
+		testserver.Redis(t, testserver.ReplicaOf(node))
 		check(t, "redis://"+node.Addr, persist(t, node))
-	})
-	t.Run("replica", func(t *testing.T) {
-		node := testserver.Redis(t, volatile)
-		check(t, "redis://"+node.Addr, func() { testserver.Redis(t, testserver.ReplicaOf(node)) })
 	})
 	t.Run("cluster", func(t *testing.T) {
 		nodes := testserver.RedisCluster(t, 3, 0, volatile)
