@@ -17,6 +17,16 @@ import (
 //     stores respond, and suffices for safety, because a recovery never gives up the last copy of a value.
 //   - A call is rejected in advance if the volatile stores form a quorum. Such a set would otherwise
 //     work until its durable stores are unavailable, and then run jobs that it cannot record.
+//
+// The record of a job that has already run is written regardless, because the job would otherwise be certain to run again.
+
+// durability says which quorums can acknowledge a write.
+type durability bool
+
+const (
+	durableQuorum durability = false // only those that include a durable store
+	anyQuorum     durability = true
+)
 
 // volatileStore is implemented by a [ValueStore] whose server can be configured to lose its data in a crash.
 type volatileStore interface {

@@ -3,6 +3,7 @@ package primitives_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -177,6 +178,54 @@ func TestRunningJobIsRecordedOnlyWithADurableStore(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobIsRecordedAlthoughItsStoreHasBecomeVolatile(t *testing.T) {
+	inVolatileBubble(t, "d", func(t *testing.T, b volatileBed) {
+		err := b.client(0).Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error {
+			b.volatile[0].Store(true)
+			return nil
+		})
+		if wantVolatile(t, err, `"a"`); !errors.Is(err, quorum.ErrNotRemembered) {
+			t.Errorf("Once = %v, which does not say that the job may run again", err)
+		}
+		b.volatile[0].Store(false)
+		if ran, err := runTick(t, b.client(0), "1"); ran || err != nil {
+			t.Errorf("the job ran again: %v, %v", ran, err)
+		}
+	})
+}
+
+// The lease expires, and a later holder's failed read leaves a newer version of the history in store c.
+// Only a write under a new lease outranks that version.
+func TestJobIsRecordedOnVolatileStoresUnderANewLease(t *testing.T) {
+	inVolatileBubble(t, "ddd", func(t *testing.T, b volatileBed) {
+		_ = b.client(0, 1, 2).Once(t.Context(), "job", "1", func(_ context.Context, lease *quorum.Lease) error {
+			b.Down(0, 1, 2)
+			time.Sleep(2 * time.Minute)
+			r := b.Request("job#once")
+			r.Keep = time.Hour
+			later := fmt.Sprintf("%d 1 1 %d ", lease.Token()+1, time.Now().Add(r.Keep).Unix())
+			if _, _, err := b.Memory[2].SwapValue(t.Context(), r, b.Entry(2, r.Key), later); err != nil {
+				t.Error(err)
+			}
+			for i := range b.volatile {
+				b.volatile[i].Store(true)
+			}
+			b.Heal(0, 1, 2)
+			b.Inject(storetest.Always(storetest.Latency(time.Millisecond)), 0, 1)
+			b.Inject(testbed.OnVerb(storetest.VerbValue, storetest.Latency(200*time.Millisecond)), 2)
+			for range 2 {
+				_ = testbed.Must(t, b.client(0, 1, 2), "job").Release(t.Context())
+			}
+			return nil
+		})
+		b.Heal(1, 2)
+		b.Down(0)
+		if done, err := b.client(0, 1, 2).Ticks(t.Context(), "job"); len(done) != 1 || err != nil {
+			t.Errorf("Ticks = %q, %v", done, err)
+		}
+	})
 }
 
 func TestChangeMovesValuesOnlyToDurableStores(t *testing.T) {
