@@ -22,7 +22,7 @@ func (b *backend) newValueOperation(op, key string, writer *Lease, edit func(str
 	// During a change of MaxTTL, other clients may quarantine a store for only the lower value.
 	limit := min(b.locker.defaults.releaseLimit, b.ttlLimit()/2)
 	return &lockvalue.Operation{
-		Servers: b.servers, Request: toCore(b.request(key)), Limit: limit, Clock: b.locker.defaults.clock, Worker: b.values,
+		Servers: b.verifiedServers(), Request: toCore(b.request(key)), Limit: limit, Clock: b.locker.defaults.clock, Worker: b.values,
 		Register: machine, Stragglers: &b.locker.stragglers,
 	}
 }

@@ -68,6 +68,9 @@ type Set struct {
 	// CheckDurable returns an error that matches [ErrVolatile] if the stores that are known to lose their data
 	// in a crash form a quorum.
 	CheckDurable func(Quorum) error
+	// Verify returns an error if a store that has just responded must neither supply nor receive values, as if it
+	// were unavailable. It returns within a bounded time, and may be nil.
+	Verify func(ctx context.Context, store int) error
 
 	chooseID sync.Once
 	id       string // identifies this client in a claim
@@ -134,19 +137,23 @@ func (s *Set) refresh(ctx context.Context, v survey) {
 		if s.Stores[i] == nil {
 			return ErrUnsupported
 		}
-		v[i], err = readState(ctx, s.Stores[i])
+		v[i], err = s.readState(ctx, i)
 		return err
 	})
 }
 
-func readState(ctx context.Context, store Store) (state, error) {
-	epoch, err := store.Epoch(ctx)
+func (s *Set) readState(ctx context.Context, i int) (state, error) {
+	epoch, err := s.Stores[i].Epoch(ctx)
 	if err != nil {
 		return state{}, err
 	}
 	start := time.Now()
-	a, err := read(ctx, store, RecordKey)
-	return state{Epoch: epoch, complete: a.Complete, record: decodeRecord(a.Value), roundTrip: time.Since(start)}, err
+	a, err := read(ctx, s.Stores[i], RecordKey)
+	st := state{Epoch: epoch, complete: a.Complete, record: decodeRecord(a.Value), roundTrip: time.Since(start)}
+	if err == nil && s.Verify != nil {
+		err = s.Verify(ctx, i)
+	}
+	return st, err
 }
 
 func read(ctx context.Context, store Store, key string) (register.Response, error) {

@@ -104,7 +104,7 @@ func (r *restoration) anyStoreReturned(ctx context.Context) bool {
 	failed := r.states.filter(r.unavailable)
 	retry := make(survey, len(r.states))
 	retry.each(failed, func(i int) error {
-		_, err := readState(ctx, r.Stores[i])
+		_, err := r.readState(ctx, i)
 		return err
 	})
 	return slices.ContainsFunc(failed, retry.responded)

@@ -136,7 +136,9 @@ func (c *change) valuesForCopy(w work) *lockvalue.Set {
 		awaitAll := func([]core.SetsResponse) bool { return false }
 		return WriteQuorum(c.From, c.To, c.Joint.Set, c.Stores.read(ctx, w.usable, awaitAll))
 	}
-	return c.newValueSet(c.Replicas.Stores, w.usable, writeQuorum, c.Replicas.EndQuarantines)
+	set := c.newValueSet(c.Replicas.Stores, w.usable, writeQuorum, c.Replicas.EndQuarantines)
+	set.Verify = c.Replicas.Verify
+	return set
 }
 
 // newValueSet returns the joint set's lock values in the given stores, which are nil if they keep no values.

@@ -162,6 +162,9 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 			if wasAccepted := r.leaves[i].accepted.Swap(err == nil); wasAccepted && err != nil {
 				r.overturned.Store(true)
 			}
+			if err == nil {
+				r.known[i].Store(true)
+			}
 			e.err = err
 			close(e.done)
 		})
