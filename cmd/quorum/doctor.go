@@ -155,7 +155,10 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 	}
 	expired := view.Expired(limited)
 	findings = []finding{votingFinding(last)}
-	findings = append(findings, lossFindings(last)...)
+	// A possible loss does not affect the exit code, because a clean restart looks the same, and no repair would remove it.
+	if text := cmp.Or(view.LossText(last), view.EmptyText(last)); text != "" {
+		findings = append(findings, finding{severity: healthy, text: text})
+	}
 	findings = append(findings, durabilityFindings(last, members)...)
 	if text := s.unfinishedChangeNote(ctx); text != "" {
 		findings = append(findings, finding{severity: warning, text: text})
@@ -177,19 +180,6 @@ func (s *session) examine(ctx context.Context, stderr io.Writer) (findings []fin
 	findings = append(findings, ttlFindings(members, samples, cmp.Or(s.callLimit, core.MaxDefaultCallLimit))...)
 	slices.SortStableFunc(findings, func(a, b finding) int { return cmp.Compare(a.severity, b.severity) })
 	return findings, last, nil
-}
-
-// lossFindings reports a recent loss of values. Stores without any value may never have had one, so
-// that case does not affect the exit code.
-func lossFindings(status *quorum.Status) []finding {
-	switch text := view.LossText(status); {
-	case text == "":
-		return nil
-	case status.NoValuesFound:
-		return []finding{{severity: healthy, text: text}}
-	default:
-		return []finding{{severity: warning, text: text}}
-	}
 }
 
 // durabilityFindings says whether jobs can be recorded. A deployment that uses only locks needs no persistence, so

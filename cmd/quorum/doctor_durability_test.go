@@ -49,5 +49,5 @@ func TestStatusAndDoctorReportThatTheOnlyStoreMayHaveGoneBack(t *testing.T) {
 	node.RestartFrom(earlier)
 	run(t, set, "run", recoveryFlag, "--ttl", shortTTL.String(), "--wait", "1m", "plain", "--", "true").expect(0) // ends the quarantine
 	run(t, set, "status", recoveryFlag).expect(0).output("may have gone back to an earlier state")
-	run(t, set, "doctor", recoveryFlag).expect(exit.Failed).output("may have gone back to an earlier state")
+	run(t, set, "doctor", recoveryFlag).expect(0).output("may have gone back to an earlier state")
 }

@@ -75,7 +75,8 @@ type Set struct {
 	chooseID sync.Once
 	id       string // identifies this client in a claim
 	blocked  atomic.Bool
-	noQuorum sync.Map // indexes of stores; see RecoveredWithoutQuorum
+	sawValue atomic.Bool
+	noQuorum sync.Map // by index of a store; see RecoveredWithoutQuorum
 }
 
 // ErrUnsupported is returned by a [Store] whose server is not set up for values.

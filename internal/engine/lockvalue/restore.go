@@ -27,8 +27,7 @@ var (
 	errMayHaveReverted = errors.New("the only store has restarted, failed over or been restored, and may have gone back to an earlier state: " +
 		"if it lost recent writes, lock values may be stale, and completed Once jobs may run again")
 	errNothingLeft = errors.New("no values were found to restore: " +
-		"if these stores held lock values, they are lost, and completed Once jobs may run again; " +
-		"ignore this if you use only plain locks or the stores are new")
+		"if these stores held lock values, they are lost, and completed Once jobs may run again; ignore this if you use only plain locks")
 )
 
 // IsLoss reports whether err says that values may have been lost.
@@ -37,8 +36,11 @@ func IsLoss(err error) bool {
 }
 
 // RecoveredWithoutQuorum notes that a store is leaving quarantine without a quorum of other stores.
-// The set has then not proven to be new.
-func (s *Set) RecoveredWithoutQuorum(store int) { s.noQuorum.Store(store, true) }
+// The set has then not proven to be new. keptRecord says that the store shows earlier use.
+func (s *Set) RecoveredWithoutQuorum(store int, keptRecord bool) { s.noQuorum.Store(store, keptRecord) }
+
+// SawValue notes that this client has read or written a value, which proves that stores without any have lost it.
+func (s *Set) SawValue() { s.sawValue.Store(true) }
 
 func (s *Set) hadNoQuorum(store int) bool {
 	_, ok := s.noQuorum.Load(store)
@@ -262,13 +264,19 @@ func (r *restoration) save(ctx context.Context, i int, edit func(*record)) (err 
 
 // finish marks the targets as complete. A possible loss is reported first, so that no job runs
 // again before the report. found says whether any store had a value.
+//
+// New stores look exactly like stores that have all lost everything. If nothing shows earlier use, the records
+// therefore only note that the stores were empty, and no loss is reported.
 func (r *restoration) finish(ctx context.Context, found bool) error {
 	v := r.states
 	if loss := r.loss(ctx, found); loss != nil {
-		r.ReportLoss(r.Stores[r.targets[0]].Name(), loss)
+		hadValues := found || r.sawValue.Load()
+		if hadValues || slices.ContainsFunc(v.filter(v.responded), r.showsUse) {
+			r.ReportLoss(r.Stores[r.targets[0]].Name(), loss)
+		}
 		v.each(r.targets, func(i int) error {
 			return r.save(ctx, i, func(rec *record) {
-				if found {
+				if hadValues {
 					rec.LostAt = time.Now()
 				} else {
 					rec.EmptyAt = time.Now()
@@ -284,6 +292,14 @@ func (r *restoration) finish(ctx context.Context, found bool) error {
 		r.noQuorum.Delete(i)
 	}
 	return nil
+}
+
+// showsUse reports whether a store was in use before this recovery. Stores that start together can become
+// complete one after the other, so one that has only just been found empty does not count.
+func (r *restoration) showsUse(i int) bool {
+	keptRecord, _ := r.noQuorum.Load(i)
+	startedEmpty := time.Since(r.states[i].record.EmptyAt) < r.MaxTTL
+	return keptRecord == true || (r.states.complete(i) && !startedEmpty)
 }
 
 // loss returns the reason why the targets may lack values, or nil.

@@ -182,12 +182,11 @@ func TestSourceThatLosesDataDuringTheCopyIsReported(t *testing.T) {
 	}
 }
 
-// The command doctor fails if a record has lost_at.
 func TestRecoveryWithoutAnyValueIsRecordedApartFromALoss(t *testing.T) {
 	f := newFixture()
 	for i, s := range []*fakeStore{f.target, f.source, f.stale} {
 		_ = s.wipe()
-		f.RecoveredWithoutQuorum(i)
+		f.RecoveredWithoutQuorum(i, true)
 	}
 	w := NewWorker(&f.Set)
 	if err := w.Restore(t.Context()); err != nil || f.losses != 1 {
@@ -422,7 +421,7 @@ func TestSecondRestorationWaitsForAStoreThatHasJustFailed(t *testing.T) {
 		if err := f.restoreOnce(t.Context(), never); err != nil || !f.source.complete() {
 			t.Fatalf("restore = %v; complete: %v", err, f.source.complete())
 		}
-		f.RecoveredWithoutQuorum(0)
+		f.RecoveredWithoutQuorum(0, false)
 		f.target.quarantined, f.source.before = false, refuse
 		if err := f.restoreOnce(t.Context(), never); !errors.Is(err, ErrBlocked) {
 			t.Fatalf("restore = %v, want ErrBlocked", err)

@@ -156,7 +156,9 @@ func (w *Worker) Check(store int) {
 }
 
 // RecoveredWithoutQuorum calls [Set.RecoveredWithoutQuorum].
-func (w *Worker) RecoveredWithoutQuorum(store int) { w.set.RecoveredWithoutQuorum(store) }
+func (w *Worker) RecoveredWithoutQuorum(store int, keptRecord bool) {
+	w.set.RecoveredWithoutQuorum(store, keptRecord)
+}
 
 // Close stops the Worker. Unless ctx is canceled first, a run continues until its first checkpoint
 // after closeGrace, so that recovery makes progress even if every client is short-lived. A run that
