@@ -22,7 +22,7 @@ const addressSamples = 16
 // It does not test a Cluster or a Sentinel deployment, whose client selects the server itself.
 func (s *Store) AddressProblem(ctx context.Context) string {
 	c, direct := s.client.(*redis.Client)
-	if !direct || c.Options().Addr == failoverClientAddr {
+	if !direct || s.sentinel {
 		return ""
 	}
 	var runIDs []string // without consecutive duplicates

@@ -441,7 +441,7 @@ func (b *batcher) sendPipeline(ctx context.Context, batches []*scriptBatch, sing
 	}
 	var wait *redis.Cmd
 	if needsReplicas {
-		wait = redis.NewCmd(ctx, "wait", b.replicas, b.replicaWait.Milliseconds())
+		wait = b.waitCommand(ctx)
 		_ = pipe.Process(ctx, wait)
 	}
 	_, err := pipe.Exec(ctx)

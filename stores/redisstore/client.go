@@ -1,6 +1,8 @@
 package redisstore
 
 import (
+	"context"
+	"fmt"
 	"reflect"
 	"runtime"
 	"strings"
@@ -32,6 +34,22 @@ func unsupportedClient(client redis.UniversalClient) string {
 func usesSentinel(c *redis.ClusterClient) bool {
 	slots := c.Options().ClusterSlots
 	return slots != nil && strings.Contains(runtime.FuncForPC(reflect.ValueOf(slots).Pointer()).Name(), ".NewFailoverClusterClient.")
+}
+
+// isFailoverClient reports whether client comes from redis.NewFailoverClient or wraps such a client. A wrapper hides
+// the client's options, but a transaction inherits them. Without keys, Watch does no I/O.
+func isFailoverClient(client redis.UniversalClient) (is bool) {
+	_ = client.Watch(context.Background(), func(tx *redis.Tx) error { // a Cluster client returns an error instead
+		is = describesFailoverClient(tx)
+		return nil
+	})
+	return is
+}
+
+// describesFailoverClient reports whether a connection shows the address that redis.NewFailoverClient puts in its
+// client's options.
+func describesFailoverClient(conn fmt.Stringer) bool {
+	return strings.Contains(conn.String(), "<FailoverClient ")
 }
 
 // forEachNode calls f with client or, if that is for a Cluster, with the client of each node that it creates later.

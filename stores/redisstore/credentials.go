@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -69,7 +68,7 @@ func (l login) sentinelHook(clientName string) func(context.Context, *redis.Conn
 	return func(ctx context.Context, conn *redis.Conn) error {
 		query := l.source.DSN().Query()
 		user, password := query.Get("sentinel_username"), query.Get("sentinel_password")
-		if user+password != "" && !strings.Contains(conn.String(), "<"+failoverClientAddr+" ") {
+		if user+password != "" && !describesFailoverClient(conn) {
 			// A Sentinel that does not require a password yet rejects AUTH without a user.
 			if err := conn.AuthACL(ctx, cmp.Or(user, "default"), passwordFor(user, password)).Err(); err != nil {
 				return err

@@ -37,6 +37,7 @@ func TestRotatedDSNAppliesToRunningStore(t *testing.T) {
 func TestRotatedSentinelPasswordAppliesToRunningStore(t *testing.T) {
 	t.Parallel()
 	primary := testserver.Redis(t)
+	addReplicas(t, primary, 1)
 	sentinel := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
 	admin := client(t, sentinel.Addr)
 	mustDo(t, admin, "acl", "setuser", "watcher", "on", ">old", "allchannels", "+@all")

@@ -36,7 +36,8 @@
 // # Requests
 //
 // Votes expire by the server's clock, with microsecond resolution. The shortest TTL is 1 ms.
-// Acquire, Extend and Release each take one script call and one round trip. A new client first
+// Acquire, Extend and Release each take one script call and one round trip. With Sentinel, a WAIT
+// follows each Acquire and Extend in that round trip; see [WaitReplicas]. A new client first
 // reads INFO, and uploads the scripts only if the server lacks them. Without SCRIPT LOAD, it uses EVAL.
 // A client that may send a request twice, because its MaxRetries is not -1, needs a tombstone for every
 // release. WATCH is used only with clients of custom types.

@@ -24,18 +24,13 @@ import (
 // Durable cannot be used with Cluster or Sentinel, because a failover can lose votes.
 func Durable() Option {
 	return func(s *Store) error {
-		c, ok := s.client.(*redis.Client)
-		usesSentinel := ok && c.Options().Addr == failoverClientAddr
-		if s.cluster != nil || usesSentinel {
+		if s.cluster != nil || s.sentinel {
 			return fmt.Errorf("%w: durable requires a single server, because a Cluster or Sentinel failover can lose votes", quorum.ErrInvalidOption)
 		}
 		s.durable = true
 		return nil
 	}
 }
-
-// failoverClientAddr is the address that redis.NewFailoverClient puts in its client's options.
-const failoverClientAddr = "FailoverClient"
 
 // durability is the state of a server with respect to [Durable].
 type durability struct {

@@ -184,16 +184,6 @@ func TestLingeringUsesTheDatabaseOfTheDSN(t *testing.T) {
 	c.wantHandover(c.open("&db=3"), "k")
 }
 
-func TestStoreFromSentinelDSNLingers(t *testing.T) {
-	t.Parallel()
-	primary := testserver.Redis(t)
-	c := &contest{t: t, admin: client(t, primary.Addr)}
-	c.holder = store(t, c.admin)
-	declareNew(t, c.holder)
-	sentinel := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
-	c.wantHandover(fromDSN(t, "redis+sentinel://"+sentinel.Addr+"/main?read_timeout=1h"), "k")
-}
-
 func TestRequestDoesNotAwaitASlowConnection(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)

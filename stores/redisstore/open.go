@@ -36,6 +36,7 @@ import (
 //     by the master name, and by the database and the prefix unless they are 0 and "quorum".
 //   - prefix, allow_volatile, durable, never_full, no_fast_handover, vote_after_restart: see [Prefix],
 //     [AllowVolatile], [Durable], [NeverFull], [NoFastHandover] and [VoteAfterRestart].
+//   - wait_replicas: the number of replicas for [WaitReplicas], with a timeout of two seconds.
 //   - password_file: a file that contains the password. It is read for every new connection,
 //     so the password can be rotated while a lock is held.
 //   - cacert, cert, key: PEM files with the certificate authorities to trust instead of the
@@ -281,6 +282,14 @@ func checkNumbers(dsn *url.URL) error {
 func takeOptions(query url.Values) (options []Option, err error) {
 	if query.Has("prefix") {
 		options = append(options, Prefix(take(query, "prefix")))
+	}
+	if query.Has("wait_replicas") {
+		text := take(query, "wait_replicas")
+		n, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, fmt.Errorf("wait_replicas=%q: must be a number of replicas", text)
+		}
+		options = append(options, WaitReplicas(n, defaultReplicaWait))
 	}
 	for _, flag := range []struct {
 		name   string

@@ -60,6 +60,7 @@ func TestOpenerRejectsInvalidDSNs(t *testing.T) {
 		"redis://h?pool_size=-1", "redis://h?pool_size=999999999999999", "redis://h?min_idle_conns=-5", "redis://h?db=-1", "redis://h/-1",
 		"redis+cluster://h?addr=h:2&pool_size=-1", "redis+cluster://h/1", "redis+cluster://h?db=1", "redis+cluster:///", "redis+cluster://h?x=1",
 		"redis+sentinel://h", "redis+sentinel://a,,b/main", "redis+sentinel://a:0,b:1/main", "redis+sentinel://h/main/x", "redis+sentinel://h/main/-1",
+		"redis://h?wait_replicas=0", "redis://h?wait_replicas=all",
 		"redis+sentinel://h/main?route_randomly=true", "redis+sentinel://h/main?replica_only=true", "redis://a,b", "valkey://h?cacert=ca.pem",
 		"redis://h?password_file=missing", "redis://h?password_file=.", "redis://h?password_file=doc.go", "redis://:p@h?password_file=x",
 		"redis:///run/redis.sock", "unix://h/redis.sock", "unix:redis.sock", "unix:///redis.sock?x=1",

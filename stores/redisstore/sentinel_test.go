@@ -18,14 +18,13 @@ func TestSentinelFailover(t *testing.T) {
 	t.Parallel()
 	acceptance.Failover{
 		Start: func(t *testing.T) (string, func()) {
-			pair := newReplicatedPair(t)
-			replica := client(t, pair.replica.Addr)
-			await(t, "replication", func() bool { return contains(replica.Info(t.Context(), "replication").Val(), "link_status:up") })
-			node := testserver.Redis(t, testserver.Sentinel("main", pair.primary, 1, time.Minute))
+			primary := testserver.Redis(t)
+			addReplicas(t, primary, 2)
+			node := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
 			return node.Addr, func() {
 				c := client(t, node.Addr)
 				await(t, "the failover to start", func() bool { return c.Do(t.Context(), "sentinel", "failover", "main").Err() == nil })
-				await(t, "the failover to end", func() bool { return contains(c.Info(t.Context(), "sentinel").Val(), pair.replica.Addr) })
+				await(t, "the failover to end", func() bool { return !contains(c.Info(t.Context(), "sentinel").Val(), primary.Addr+",") })
 			}
 		},
 		Clients: clientKinds{
@@ -43,6 +42,7 @@ func TestSentinelDSNWithAuthenticationAndTLS(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
 	primary := testserver.Redis(t, testserver.RedisMutualTLS(certs), testserver.RedisConfig("user app on >horse ~* &* +@all"))
+	addReplicas(t, primary, 1)
 	host, port, _ := net.SplitHostPort(primary.TLSAddr)
 	sentinel := testserver.Redis(t, testserver.RedisMutualTLS(certs), testserver.Sentinel("unused", primary, 2, time.Minute),
 		testserver.RedisConfig("sentinel monitor main "+host+" "+port+" 2", "tls-replication yes",
@@ -73,6 +73,7 @@ func TestSentinelDSNWithAuthenticationAndTLS(t *testing.T) {
 func TestSentinelPasswordWorksBeforeAndAfterItIsRequired(t *testing.T) {
 	t.Parallel()
 	primary := testserver.Redis(t)
+	addReplicas(t, primary, 1)
 	sentinel := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
 	dsn := "redis+sentinel://" + sentinel.Addr + "/main?sentinel_password=staple&client_name=billing"
 	if _, err := fromDSN(t, dsn).Inspect(t.Context(), request("k", owner())); err != nil {
@@ -89,7 +90,9 @@ func TestSentinelPasswordWorksBeforeAndAfterItIsRequired(t *testing.T) {
 
 func TestUnresponsiveSentinelIsSkipped(t *testing.T) {
 	t.Parallel()
-	sentinel := testserver.Redis(t, testserver.Sentinel("main", testserver.Redis(t), 1, time.Minute))
+	primary := testserver.Redis(t)
+	addReplicas(t, primary, 1)
+	sentinel := testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute))
 	silent := testserver.NewProxy(t, sentinel.Addr)
 	silent.Silence()
 	s := fromDSN(t, "redis+sentinel://"+silent.Addr+","+sentinel.Addr+"/main?read_timeout=1h&dial_timeout=1h")

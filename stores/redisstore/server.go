@@ -21,8 +21,9 @@ type serverInfo struct {
 	major          int    // major version
 	cachedScripts  int
 	evictionPolicy string
-	maxMemory      string     // in bytes; "0" means no limit
-	durability     durability // read only with Durable
+	maxMemory      string      // in bytes; "0" means no limit
+	durability     durability  // read only with Durable
+	replication    replication // read only with Sentinel
 }
 
 // noEviction is the policy of a server that rejects writes when its memory is full.
@@ -47,6 +48,7 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	replication := pipe.Info(ctx, "replication")
 	memory := pipe.Info(ctx, "memory")
 	durability := s.queueDurability(ctx, pipe)
+	replicas := s.queueReplication(ctx, pipe)
 	checkSplit := s.split.queue(ctx, pipe)
 	_, err := pipe.Exec(ctx)
 	checkSplit(server.Val())
@@ -68,6 +70,7 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 		evictionPolicy: infoField(memory.Val(), "maxmemory_policy"),
 		maxMemory:      infoField(memory.Val(), "maxmemory"),
 		durability:     durability(replication.Val()),
+		replication:    replicas(replication.Val()),
 	}
 	if info.runID == "" || strings.Trim(info.runID, runIDLetters) != "" {
 		info.runID = unknownRunID
@@ -96,7 +99,7 @@ func (i *serverInfo) mayEvict() bool { return i.evictionPolicy != noEviction && 
 
 const neverFullHint = "never_full=true (DSN) or redisstore.NeverFull (Go)"
 
-// checkServer returns [quorum.ErrUnsupported] if the server cannot keep the store's guarantees.
+// checkServer returns an error, normally [quorum.ErrUnsupported], if the server cannot keep the store's guarantees.
 func (s *Store) checkServer(info *serverInfo) error {
 	var problem string
 	switch evicts := info.mayEvict() && !s.neverFull; {
@@ -115,7 +118,7 @@ func (s *Store) checkServer(info *serverInfo) error {
 		problem = "maxmemory-policy is " + info.evictionPolicy + ", which can evict locks; set it to noeviction or, " +
 			"if memory never fills up, use " + neverFullHint
 	default:
-		return nil
+		return s.checkMajority(info.replication)
 	}
 	return fmt.Errorf("%w: %s", quorum.ErrUnsupported, problem)
 }

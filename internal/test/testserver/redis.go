@@ -80,10 +80,16 @@ func ReplicaOf(primary *RedisNode) RedisOption {
 // Sentinel makes the node a Sentinel that monitors primary under the given name. A failover starts
 // when quorum Sentinels have had no response for downAfter.
 func Sentinel(name string, primary *RedisNode, quorum int, downAfter time.Duration) RedisOption {
+	return SentinelAt(name, primary.Addr, quorum, downAfter)
+}
+
+// SentinelAt is like [Sentinel] for a primary at an address, such as that of a [Proxy].
+func SentinelAt(name, addr string, quorum int, downAfter time.Duration) RedisOption {
+	host, port, _ := net.SplitHostPort(addr)
 	return func(o *redisOptions) {
 		o.sentinel = true
 		o.config = append(o.config,
-			fmt.Sprintf("sentinel monitor %s %s %d %d", name, Host(), primary.port, quorum),
+			fmt.Sprintf("sentinel monitor %s %s %s %d", name, host, port, quorum),
 			fmt.Sprintf("sentinel down-after-milliseconds %s %d", name, downAfter.Milliseconds()))
 	}
 }
