@@ -140,9 +140,11 @@ func (s *Store) ReadStep(ctx context.Context, r quorum.Request) (quorum.Step, er
 		all.Clock = max(all.Clock, f.number(8))
 		found.ends[i], found.runIDs[i] = f.number(3), scripts.runID
 		if found.ends[i] > 0 {
-			all.Over = all.Over && f.number(4) == 1
-			all.Left = max(all.Left, time.Duration(f.number(5))*time.Microsecond)
-			overdue = append(overdue, time.Duration(f.number(6))*time.Microsecond)
+			// The server enforces only MaxTTL, but the quarantine lasts until a client sees Over and ends it.
+			left := time.Duration(f.number(5)-f.number(6))*time.Microsecond + scripts.overlap
+			all.Over = all.Over && left <= 0
+			all.Left = max(all.Left, left)
+			overdue = append(overdue, -left)
 			all.Unused = f.number(7) == 1 // only for miniredis
 		}
 		if f.err != nil {

@@ -124,6 +124,7 @@ type scriptSet struct {
 	setID
 	runID          string
 	replicationID  string              // as of the load
+	overlap        time.Duration       // added to a quarantine; see readOverlap
 	uploaded       bool                // this client loaded the scripts, rather than assuming that the server has them
 	reconnected    bool                // idle connections were closed after the scripts failed; guarded by node.loading
 	demoted        atomic.Bool         // the server responded with READONLY or MOVED, or checkAddress found a change
@@ -373,6 +374,11 @@ func (s *Store) prepareScripts(ctx context.Context, tx *redis.Tx, id setID, befo
 	scripts := newScripts(id, info.runID, s.guard, s.cluster != nil, info.major >= 7, inherits)
 	scripts.scheduleAddressCheck(0)
 	scripts.replicationID = info.replicationID
+	if s.cluster != nil && info.wasReplica {
+		if scripts.overlap, err = readOverlap(ctx, tx); err != nil {
+			return nil, err
+		}
+	}
 	missing, promoted := info.cachedScripts < int(scriptCount), false
 	if before != nil {
 		demoted, sameProcess := before.demoted.Load(), before.runID == info.runID

@@ -17,6 +17,7 @@ type serverInfo struct {
 	runID          string // changes with every start of the process
 	embedded       bool   // runID does not come from the server; see embeddedInfo
 	replicationID  string // changes when a replica is promoted
+	wasReplica     bool   // the server has the replication ID of a predecessor
 	mode           string // standalone, cluster or sentinel
 	major          int    // major version
 	cachedScripts  int
@@ -64,6 +65,7 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	info := &serverInfo{
 		runID:          infoField(server.Val(), "run_id"),
 		replicationID:  infoField(replication.Val(), "master_replid"),
+		wasReplica:     strings.Trim(infoField(replication.Val(), "master_replid2"), "0") != "",
 		mode:           cmp.Or(infoField(server.Val(), "redis_mode"), infoField(server.Val(), "server_mode")), // Valkey uses the latter
 		major:          infoNumber(server.Val(), "redis_version"),
 		cachedScripts:  infoNumber(memory.Val(), "number_of_cached_scripts"),
