@@ -67,8 +67,8 @@ func (s *Store) checkMajority(r replication) error {
 		return r.waitErr
 	case r.online < s.replicas:
 		return request.Classify(fmt.Errorf("the Sentinel primary has %d connected replicas and needs %d, because it may have been "+
-			"cut off and replaced; reconnect its replicas or add some with REPLICAOF, and run %d to survive a failover",
-			r.online, s.replicas, 2*s.replicas), quorum.ErrNotWritable)
+			"cut off and replaced; reconnect its replicas or add some with REPLICAOF, and run %d replicas to survive a failover",
+			r.online, s.replicas, s.replicas+1), quorum.ErrNotWritable)
 	case half > s.replicas:
 		return fmt.Errorf("%w: the Sentinel primary has %d replicas, so a partition could let two primaries grant one lock; "+
 			"set wait_replicas=%d (DSN) or redisstore.WaitReplicas(%[3]d, time.Second) (Go) in every client",
