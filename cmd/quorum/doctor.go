@@ -37,6 +37,9 @@ A finding about latency or clocks is reported only if a second examination has
 one too. Writes are tested with a reserved key, and only in stores that are
 already in use.
 
+doctor first creates or upgrades the tables of PostgreSQL and MySQL stores, so
+do not run it during a restore.
+
 Exit codes:
   0    no problems
   64   usage error
