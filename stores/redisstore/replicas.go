@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
 	"time"
 
@@ -26,38 +27,46 @@ import (
 //     elapse while the old primary still has the majority, and locks would be granted as soon as a replica changes sides.
 //   - A primary is rejected if it has so many replicas that the acknowledgments are no majority. The number cannot be
 //     derived from the connected replicas instead, because a partition reduces those.
+//
+// The rules assume that only Sentinel moves replicas during a partition. A replica that an operator adds to one side
+// can give both sides enough acknowledgments.
 
 // defaultReplicaWait is the timeout of WAIT unless [WaitReplicas] sets one. See also [batcher.waitCommand].
 const defaultReplicaWait = 2 * time.Second
 
-// needsMajority reports whether the rules above apply. [VoteAfterRestart] accepts two holders after a failover.
-func (s *Store) needsMajority() bool { return s.sentinel && s.guard }
+// needsMajority reports whether the rules above apply. [VoteAfterRestart] accepts two holders after a failover, and
+// [RunID] is for an in-process server, which has no replicas.
+func (s *Store) needsMajority() bool { return s.sentinel && s.guard && s.runID == "" }
 
 // replication is the state of a server with respect to those rules.
 type replication struct {
 	isReplica bool
 	online    int   // replicas that have received their first copy
+	live      int   // those of them that have just reported to the primary
 	waitErr   error // the server's rejection of WAIT
 }
 
-// queueReplication adds a WAIT that does not block to pipe. The returned function evaluates it, together with INFO
-// replication, after the pipeline has run.
-func (s *Store) queueReplication(ctx context.Context, pipe redis.Pipeliner) func(info string) replication {
-	if !s.needsMajority() {
-		return func(string) replication { return replication{} }
-	}
-	wait := pipe.Do(ctx, "wait", 0, 1)
-	return func(info string) replication {
-		return replication{infoField(info, "role") == "slave", strings.Count(info, ",state=online"), wait.Err()}
+// liveReplica matches a replica that reports every second, as a working one does. After a replica has reconnected, its
+// dead connection can stay online until repl-timeout, but its lag grows.
+var liveReplica = regexp.MustCompile(`,state=online,offset=\d+,lag=[01]\b`)
+
+// parseReplication evaluates INFO replication and the result of a WAIT.
+func parseReplication(info string, waitErr error) *replication {
+	return &replication{
+		isReplica: infoField(info, "role") == "slave",
+		online:    strings.Count(info, ",state=online"),
+		live:      len(liveReplica.FindAllString(info, -1)),
+		waitErr:   waitErr,
 	}
 }
 
 // checkMajority returns an error unless the acknowledgments of a grant can show that no other primary is active.
 // A lack of replicas is not [quorum.ErrUnsupported], because it is normal for a moment after a failover.
-func (s *Store) checkMajority(r replication) error {
-	switch half := (r.online + 1) / 2; {
-	case !s.needsMajority():
+func (s *Store) checkMajority(r *replication) error {
+	if r == nil {
 		return nil
+	}
+	switch half := (r.live + 1) / 2; {
 	case r.isReplica:
 		return request.Classify(errors.New(isReplica), quorum.ErrNotWritable)
 	case redis.HasErrorPrefix(r.waitErr, "NOPERM"):
@@ -66,13 +75,13 @@ func (s *Store) checkMajority(r replication) error {
 	case r.waitErr != nil:
 		return r.waitErr
 	case r.online < s.replicas:
-		return request.Classify(fmt.Errorf("the Sentinel primary has %d connected replicas and needs %d, because it may have been "+
-			"cut off and replaced; reconnect its replicas or add some with REPLICAOF, and run %d replicas to survive a failover",
+		return request.Classify(fmt.Errorf("the Sentinel primary has %d of %d required replicas; only if no other primary can be "+
+			"running, give it %d with REPLICAOF; otherwise restore the network and let Sentinel reconnect them",
 			r.online, s.replicas, s.replicas+1), quorum.ErrNotWritable)
 	case half > s.replicas:
 		return fmt.Errorf("%w: the Sentinel primary has %d replicas, so a partition could let two primaries grant one lock; "+
 			"set wait_replicas=%d (DSN) or redisstore.WaitReplicas(%[3]d, time.Second) (Go) in every client",
-			quorum.ErrUnsupported, r.online, half)
+			quorum.ErrUnsupported, r.live, half)
 	}
 	return nil
 }
@@ -85,6 +94,12 @@ func (b *batcher) waitCommand(ctx context.Context) *redis.Cmd {
 		timeout = min(timeout, time.Until(end)/2)
 	}
 	return redis.NewCmd(ctx, "wait", b.replicas, max(timeout.Milliseconds(), 1)) // 0 would wait forever
+}
+
+// acknowledged reports whether enough replicas have the grant of c. miniredis has none, and [New] cannot recognize it
+// behind a Sentinel client.
+func (s *Store) acknowledged(c *call) bool {
+	return c.acks >= int64(s.replicas) || s.sentinel && c.scripts.runID == miniredisRunID
 }
 
 // tooFewReplicas returns the error for an under-replicated grant. Its outcome is unknown, so the Locker releases

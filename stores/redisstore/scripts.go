@@ -194,6 +194,12 @@ func (s *Store) eval(ctx context.Context, r *quorum.Request, p *partition, c *ca
 			return err
 		}
 		scripts, err := n.scriptsFor(ctx, r, p, lost)
+		if c.verb == release && lost == nil && errors.Is(err, quorum.ErrNotWritable) {
+			// A release needs no replica, because it grants nothing and starts no quarantine.
+			if last := n.lastUsed.Load(); last != nil && last.setID == (setID{r.Set, r.MaxTTL}) {
+				scripts, err = last, nil
+			}
+		}
 		if err != nil {
 			s.reloadSlots(ctx, err)
 			return err
@@ -346,6 +352,9 @@ func (n *node) load(ctx context.Context, id setID, p *partition, before *scriptS
 		}
 		return err
 	}, keys...)
+	if errors.Is(err, quorum.ErrNotWritable) {
+		n.batcher.closeIdleConnections(ctx) // only a new connection asks Sentinel for the current primary
+	}
 	if err != nil {
 		n.batcher.trust.note(err)
 		return nil, n.explainLoad(ctx, "load the scripts", err, before == nil)

@@ -228,7 +228,7 @@ func TestUnsafeSentinelSetupIsRejectedWithItsRemedy(t *testing.T) {
 			t.Errorf("Inspect = %v, want %q with the remedy %q", err, kind, remedy)
 		}
 	}
-	wantRejection(dsn, quorum.ErrNotWritable, "REPLICAOF")
+	wantRejection(dsn, quorum.ErrNotWritable, "only if no other primary can be running, give it 2 with REPLICAOF")
 	mustAcquire(t, fromDSN(t, dsn+"?vote_after_restart=true"), request("k", owner()))
 
 	addReplicas(t, primary, 3)
@@ -238,4 +238,46 @@ func TestUnsafeSentinelSetupIsRejectedWithItsRemedy(t *testing.T) {
 	s := fromDSN(t, dsn)
 	declareNew(t, s)
 	mustAcquire(t, s, request("k", owner()))
+}
+
+// After a switch by hand, the Sentinel announces nothing that would make go-redis close its connections.
+func TestSentinelClientLeavesADemotedPrimary(t *testing.T) {
+	t.Parallel()
+	primary := testserver.Redis(t)
+	demoted := addReplicas(t, primary, 1)[0]
+	sentinel := testserver.Redis(t, testserver.Sentinel("main", demoted, 2, time.Hour))
+	s := store(t, failoverClient(t, sentinel.Addr, "main"))
+	inspect := func() error {
+		_, err := s.Inspect(t.Context(), request("k", owner()))
+		return err
+	}
+	for range 2 { // the second call also connects the client's pipeline pool
+		if err := inspect(); !errors.Is(err, quorum.ErrNotWritable) {
+			t.Fatalf("Inspect = %v, want ErrNotWritable", err)
+		}
+	}
+	admin := client(t, sentinel.Addr)
+	host, port, _ := net.SplitHostPort(primary.Addr)
+	mustDo(t, admin, "sentinel", "remove", "main")
+	mustDo(t, admin, "sentinel", "monitor", "main", host, port, 2)
+	await(t, "the client to reach the new primary", func() bool { return inspect() == nil })
+}
+
+func TestSentinelPrimaryWithoutReplicasAcceptsOnlyReleases(t *testing.T) {
+	t.Parallel()
+	primary := testserver.Redis(t)
+	replica := addReplicas(t, primary, 1)[0]
+	s, r := fromDSN(t, sentinelDSN(t, primary)), request("k", owner())
+	declareNew(t, s)
+	mustAcquire(t, s, r)
+	replica.Stop()
+	await(t, "the primary to be rejected", func() bool {
+		_, err := s.Inspect(t.Context(), r)
+		redisstore.Demote(s)
+		return errors.Is(err, quorum.ErrNotWritable)
+	})
+	mustRelease(t, s, r)
+	if _, err := s.Acquire(t.Context(), request("k", owner())); !errors.Is(err, quorum.ErrNotWritable) {
+		t.Errorf("Acquire = %v, want ErrNotWritable", err)
+	}
 }

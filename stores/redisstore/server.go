@@ -22,9 +22,9 @@ type serverInfo struct {
 	major          int    // major version
 	cachedScripts  int
 	evictionPolicy string
-	maxMemory      string      // in bytes; "0" means no limit
-	durability     durability  // read only with Durable
-	replication    replication // read only with Sentinel
+	maxMemory      string       // in bytes; "0" means no limit
+	durability     durability   // read only with Durable
+	replication    *replication // nil unless Store.needsMajority
 }
 
 // noEviction is the policy of a server that rejects writes when its memory is full.
@@ -49,7 +49,10 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 	replication := pipe.Info(ctx, "replication")
 	memory := pipe.Info(ctx, "memory")
 	durability := s.queueDurability(ctx, pipe)
-	replicas := s.queueReplication(ctx, pipe)
+	var wait *redis.Cmd
+	if s.needsMajority() {
+		wait = pipe.Do(ctx, "wait", 0, 1) // tests the permission without blocking
+	}
 	checkSplit := s.split.queue(ctx, pipe)
 	_, err := pipe.Exec(ctx)
 	checkSplit(server.Val())
@@ -72,7 +75,9 @@ func (s *Store) readServerInfo(ctx context.Context, tx *redis.Tx) (*serverInfo, 
 		evictionPolicy: infoField(memory.Val(), "maxmemory_policy"),
 		maxMemory:      infoField(memory.Val(), "maxmemory"),
 		durability:     durability(replication.Val()),
-		replication:    replicas(replication.Val()),
+	}
+	if wait != nil {
+		info.replication = parseReplication(replication.Val(), wait.Err())
 	}
 	if info.runID == "" || strings.Trim(info.runID, runIDLetters) != "" {
 		info.runID = unknownRunID
