@@ -227,6 +227,9 @@ func (s *Store) parseRejection(v verb, r *quorum.Request, f fields, scripts *scr
 	if e.Outcome, ok = request.ParseRejection(f.word(0)); !ok {
 		return s.wrap(v, r.Key, unknownReply(f.word(0)))
 	}
+	if e.Outcome == quorum.OutcomeQuarantined && v == acquire {
+		e.Left = max(e.Left+scripts.overlap, 0)
+	}
 	if e.Outcome == quorum.OutcomeMismatch {
 		request.DescribeMismatch(e, e.Reason, r.Set)
 	}

@@ -8,11 +8,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// This file covers the time in which a Cluster has two primaries for a slot. An isolated primary stops once its pings
-// have gone unanswered for cluster-node-timeout, and the other nodes replace it by the same rule. However, a node may
-// send its next ping only after half of that timeout. For example, with the default of 15 s, a replica can be promoted
-// 16 s into a partition while the old primary renews locks for another 6 s. The store therefore lengthens the
-// quarantine on a promoted node by half of the timeout; see [Store.ReadStep].
+// This file covers the time in which a Cluster has two primaries for a slot. An isolated primary stops once a ping has
+// gone unanswered for cluster-node-timeout, and it may send that ping only after half of the timeout. CLUSTER FAILOVER
+// FORCE or TAKEOVER can replace it immediately. For example, with the default of 15 s, the old primary can renew locks
+// for 22.5 s after such a promotion. The store therefore lengthens the quarantine on a promoted node by 1.5 times the
+// timeout; see [Store.ReadStep].
+//
+// That does not cover a primary that is frozen until after its replacement, because it serves requests before it
+// notices. Only [WaitReplicas] does. It is not the default, because a shard with one replica would stop after a failover.
 
 // defaultNodeTimeout is the default of cluster-node-timeout. It is assumed if the server hides the setting.
 const defaultNodeTimeout = 15 * time.Second
@@ -25,7 +28,7 @@ func readOverlap(ctx context.Context, tx *redis.Tx) (time.Duration, error) {
 		return 0, err
 	}
 	if millis, err := strconv.Atoi(config[setting]); err == nil {
-		return time.Duration(millis) * time.Millisecond / 2, nil
+		return time.Duration(millis) * time.Millisecond * 3 / 2, nil
 	}
-	return defaultNodeTimeout / 2, nil
+	return defaultNodeTimeout * 3 / 2, nil
 }

@@ -300,7 +300,8 @@ func (n *node) addressMoved(scripts *scriptSet, limit time.Duration) bool {
 
 // needsReload reports whether the server differs in a relevant way from when scripts were loaded.
 func (s *Store) needsReload(scripts *scriptSet, info *serverInfo) bool {
-	return info.runID != scripts.runID || s.checkServer(info) != nil ||
+	promoted := info.wasReplica && info.replicationID != scripts.replicationID // the ID also changes with the first replica
+	return info.runID != scripts.runID || promoted || s.checkServer(info) != nil ||
 		!slices.Equal(info.durability.unmet, s.server.Load().durability.unmet)
 }
 

@@ -127,6 +127,17 @@ func CallParams(s *Store, name string, r quorum.Request) (keys []string, packed,
 // Idle makes s behave as if it had been idle for a long time.
 func Idle(s *Store) { s.single.batcher.trust.lastResponse.Store(0) }
 
+// IdleCluster is like [Idle] for a cluster store. It also makes the address checks due.
+func IdleCluster(s *Store) {
+	for _, known := range s.nodes.Range {
+		n := known.(*node)
+		n.batcher.trust.lastResponse.Store(0)
+		if scripts := n.lastUsed.Load(); scripts != nil {
+			scripts.addressCheckAt.Store(0)
+		}
+	}
+}
+
 // Demote makes s behave as if its address had moved to another server.
 func Demote(s *Store) { s.single.lastUsed.Load().demoted.Store(true) }
 

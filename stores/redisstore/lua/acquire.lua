@@ -49,7 +49,7 @@ local function mark_waited()
 end
 
 if quarantine > 0 and (kind == 'n' or kind == 'f' or (kind == 'c' and mode == 'w')) then
-  return refuse('quarantined', my_attempt, max(quarantine - now, 0))
+  return refuse('quarantined', my_attempt, quarantine - now) -- negative once elapsed; see parseRejection
 end
 if (my_attempt and my_attempt > try) or tonumber(got[4] or -1) >= try or (waited and (queue().entry(owner) or try) > try) then
   return refuse('held', my_attempt) -- a delayed request: its owner has since retried or released
