@@ -133,8 +133,7 @@ var errUnusableStores = &specificError{"stores are unusable as configured", ErrN
 // initialization of a new set. In a set that was in use, the others may still recover without them.
 func (b *backend) needsOperator(s *recovery.Survey) bool {
 	unusable := func(r recovery.Record) bool {
-		return errors.Is(r.Err, ErrUnsupported) || errors.Is(r.Err, ErrInvalidOption) || errors.Is(r.Err, ErrInvalidTTL) ||
-			isDenied(r.Err) || lacksSchema(r)
+		return errors.Is(r.Err, ErrUnsupported) || errors.Is(r.Err, ErrInvalidOption) || errors.Is(r.Err, ErrInvalidTTL) || isDenied(r.Err)
 	}
 	if !b.set.shape.IsQuorum(func(i int) bool { return !unusable(s.Records[i]) }) {
 		return true
