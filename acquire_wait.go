@@ -66,6 +66,9 @@ func (l *Lease) attemptFailed(now clock.Instant, why core.Failure) {
 	if l.pending.forcedOut {
 		why = core.FailureHeld
 	}
+	if why == core.FailureHeld {
+		l.locker.verdicts.Add(1)
+	}
 	if l.settings.nested && why == core.FailureHeld {
 		l.machine.Cancel(now, core.EndDecided) // queuing would deadlock: the writer is waiting for this reader's caller
 		return

@@ -63,7 +63,7 @@ func (l *Locker) Elect(ctx context.Context, key string, fn func(context.Context,
 	if err != nil {
 		return b.opError("acquire", key, err)
 	}
-	e := &candidacy{locker: l, key: key, options: options}
+	e := &candidacy{locker: l, key: key, options: options, verdictsBefore: l.verdicts.Load()}
 	defer e.decline(ctx, nil) // OnNewLeader may have panicked
 	c := election.Candidate[*Lease]{
 		Key: key, Label: l.label(s.label), Preference: s.preference, OnLeader: s.onLeader,
@@ -94,6 +94,8 @@ type candidacy struct {
 	options []Option
 	call    *call  // the latest campaign
 	won     *Lease // its lease, until the term begins
+
+	verdictsBefore uint64 // Locker.verdicts when Elect began, so that a former leader waits for a restore
 }
 
 // campaign waits for the lock. It applies the options again, because Configure may have changed the defaults.
@@ -111,6 +113,7 @@ func (e *candidacy) campaign(ctx context.Context, onHolder func(string)) (*Lease
 	s.oftenUnused = s.preference != election.NoPreference
 	s.neverPostponed = true // terms are too long to gain from fewer handovers
 	e.call = e.locker.newCall(ctx, e.key, &s)
+	e.call.verdictsBefore = e.verdictsBefore
 	err = e.call.run(ctx, func() error {
 		lease, f := e.call.await(ctx, e.key)
 		e.won = lease

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +15,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/memkv"
+	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/recipes/partition"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -22,11 +24,15 @@ import (
 type sqlTable struct {
 	kvstore.Driver
 	exists atomic.Bool
+	down   atomic.Bool   // reads fail
 	delay  time.Duration // of a read
 }
 
 func (d *sqlTable) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
 	time.Sleep(d.delay)
+	if d.down.Load() {
+		return nil, kvstore.Status{}, quorum.Undelivered(errors.New("the server is starting up"))
+	}
 	if !d.exists.Load() {
 		return nil, kvstore.Status{}, quorum.Undelivered(quorum.ErrNoSchema)
 	}
@@ -44,9 +50,13 @@ type sqlStore struct {
 	*kvstore.Store
 	table    *sqlTable
 	setupErr error
+	onSetup  func()
 }
 
 func (s *sqlStore) Setup(context.Context) error {
+	if s.onSetup != nil {
+		s.onSetup()
+	}
 	s.table.exists.Store(s.setupErr == nil)
 	return s.setupErr
 }
@@ -176,4 +186,103 @@ func TestChangeDoesNotBeginUntilAddedStoresHaveASchema(t *testing.T) {
 		}
 		acceptance.Cycle(t, to, "k")
 	})
+}
+
+func TestChangeProceedsAfterOneAddedStoreWasEmptied(t *testing.T) {
+	for _, reached := range []quorum.ChangeStage{quorum.ChangeJoining, quorum.ChangeJoined, quorum.ChangeOpened} {
+		t.Run(reached.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b, c, d := newSQLStore(t, "a"), newSQLStore(t, "b"), newSQLStore(t, "c"), newSQLStore(t, "d")
+				from, to := lockerOnSQL(t, a, b, c), lockerOnSQL(t, a, b, d)
+				acceptance.Initialize(t, from)
+				acceptance.SetUp(t, d)
+				if _, err := quorum.Change(t.Context(), from, to, reached); err != nil {
+					t.Fatal(err)
+				}
+				d.table.exists.Store(false)
+				if report, err := quorum.Change(t.Context(), from, to, quorum.ChangeDone); report == nil || report.Stage != quorum.ChangeDone {
+					t.Errorf("Change = %v, %v; want the other stores to proceed, as they do if d is down", report, err)
+				}
+			})
+		})
+	}
+}
+
+func TestInitSetsUpAServerThatStartsDuringTheSetupOfOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, late := newSQLStore(t, "a"), newSQLStore(t, "c")
+		late.table.down.Store(true)
+		a.onSetup = func() { late.table.down.Store(false) }
+		if err := lockerOnSQL(t, a, newSQLStore(t, "b"), late).Init(t.Context()); err != nil || !late.table.exists.Load() {
+			t.Errorf("Init = %v, want it to set up all stores", err)
+		}
+	})
+}
+
+func TestOnlyCallsThatPrecedeARestoreWaitForIt(t *testing.T) {
+	soak.Long(t)
+	type work = func(context.Context, *quorum.Lease) error
+	for name, call := range map[string]func(context.Context, *quorum.Locker, work) error{
+		"Do":    func(ctx context.Context, l *quorum.Locker, fn work) error { return l.Do(ctx, "k", fn) },
+		"Once":  func(ctx context.Context, l *quorum.Locker, fn work) error { return l.Once(ctx, "k", "1", fn) },
+		"Elect": func(ctx context.Context, l *quorum.Locker, fn work) error { return l.Elect(ctx, "k", fn) },
+		"Slots": func(ctx context.Context, l *quorum.Locker, fn work) error {
+			slots, err := l.Slots("k", 1)
+			if err != nil {
+				return err
+			}
+			slot, err := slots.Acquire(ctx)
+			if err != nil {
+				return err
+			}
+			defer slot.Release(ctx)
+			held, cancel := context.WithCancel(ctx)
+			defer cancel()
+			context.AfterFunc(slot.Context(), cancel)
+			return fn(held, nil)
+		},
+		"partition": func(ctx context.Context, l *quorum.Locker, fn work) error {
+			return partition.Run(ctx, l, "k", []string{"p"}, func(ctx context.Context, _ string, lease *quorum.Lease) error { return fn(ctx, lease) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := newSQLStore(t, "a")
+				holder, waiter, late := lockerOnSQL(t, a), lockerOnSQL(t, a), lockerOnSQL(t, a)
+				acceptance.Initialize(t, holder)
+				acceptance.Cycle(t, late, "earlier")
+				ctx, cancel := context.WithCancel(t.Context())
+				var calls sync.WaitGroup
+				var working atomic.Int32
+				hold := func(ctx context.Context, _ *quorum.Lease) error {
+					working.Add(1)
+					defer working.Add(-1)
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				for _, l := range []*quorum.Locker{holder, waiter, waiter} {
+					calls.Go(func() {
+						if err := call(ctx, l, hold); errors.Is(err, quorum.ErrNoSchema) && !errors.Is(err, quorum.ErrLost) && ctx.Err() == nil {
+							t.Errorf("the restore has ended a call: %v", err)
+						}
+					})
+					synctest.Sleep(5 * time.Second)
+				}
+				a.table.exists.Store(false)
+				synctest.Sleep(time.Minute)
+				limited, stop := context.WithTimeout(ctx, 5*time.Second)
+				defer stop()
+				if err := call(limited, late, hold); !errors.Is(err, quorum.ErrNoSchema) || limited.Err() != nil {
+					t.Errorf("a call during the restore = %v, want ErrNoSchema without a wait", err)
+				}
+				a.table.exists.Store(true)
+				synctest.Sleep(time.Minute)
+				if n := working.Load(); n != 1 {
+					t.Errorf("%d calls hold the lock after the restore, want 1", n)
+				}
+				cancel()
+				calls.Wait()
+			})
+		})
+	}
 }
