@@ -1,22 +1,23 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
 // This file lets quorum doctor create and upgrade SQL schemas. Unlike quorum init, that is safe after a data loss,
 // because a store with new tables is quarantined and belongs to no set.
 
-// setupLimit bounds the Setup of a store that responds.
-const setupLimit = 30 * time.Second
+const (
+	setupProbeLimit = 4 * time.Second  // for the first response, which includes connecting
+	setupLimit      = 30 * time.Second // for the Setup of a store that responds
+)
 
 // schemaStore is a store that can create and upgrade its tables.
 type schemaStore interface {
@@ -26,15 +27,20 @@ type schemaStore interface {
 }
 
 // setUpStores creates or upgrades the schemas of the SQL stores, including those of a configured change.
+// It does so concurrently, so that the delays of hung servers do not add up.
 func (s *session) setUpStores(ctx context.Context, stderr io.Writer) {
+	var setups sync.WaitGroup
+	defer setups.Wait()
+	started := map[string]bool{} // a store can be in both sets
 	for _, set := range []*storeSet{s.set, s.next} {
 		if set == nil {
 			continue
 		}
 		for _, m := range set.store.Members() {
 			// A DynamoDB table is billed, so only the parameter create=true creates one.
-			if store, ok := quorum.As[schemaStore](m); ok && set.address(m.Name()).Scheme != "dynamodb" {
-				s.setUp(ctx, store, set.maxTTL, stderr)
+			if store, ok := quorum.As[schemaStore](m); ok && set.address(m.Name()).Scheme != "dynamodb" && !started[m.Name()] {
+				started[m.Name()] = true
+				setups.Go(func() { s.setUp(ctx, store, set.maxTTL, stderr) })
 			}
 		}
 	}
@@ -44,12 +50,15 @@ func (s *session) setUpStores(ctx context.Context, stderr io.Writer) {
 func (s *session) setUp(ctx context.Context, store schemaStore, maxTTL time.Duration, stderr io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, setupLimit)
 	defer cancel()
-	limit := cmp.Or(s.callLimit, core.MaxDefaultCallLimit)
+	limit := max(s.callLimit, setupProbeLimit)
 	reading, stop := context.WithTimeout(ctx, limit)
 	defer stop()
 	_, err := store.Serves(reading, quorum.Request{MaxTTL: maxTTL, Limit: limit})
 	missing := errors.Is(err, quorum.ErrNoSchema)
 	if err != nil && !missing {
+		if view.Expired(reading) { // the store may respond in time for the examination
+			message(stderr, "store %s: did not check the lock tables, because there was no response within %s (--call-limit)", store.Name(), view.Time(limit))
+		}
 		return
 	}
 	if err := store.Setup(ctx); err != nil {
