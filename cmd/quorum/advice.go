@@ -53,7 +53,7 @@ const mismatchAdvice = "configure all clients with the same stores, store names 
 	"to share servers with an unrelated service, add a different ?prefix= to the DSNs " +
 	"(?schema= for PostgreSQL, ?table= for MySQL, ?collection= for MongoDB, another table for DynamoDB)"
 
-const newSetAdvice = "all stores are quarantined: if they are new, run quorum init to end the wait; " +
+const newSetAdvice = "all stores are quarantined: for a new deployment, run quorum init to end the wait; " +
 	"if they restarted or lost their data, they rejoin --max-ttl after the first attempt to acquire a lock"
 
 const restartAdvice = "the stores were in use and have restarted, failed over or been restored; " +

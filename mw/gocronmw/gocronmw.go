@@ -64,7 +64,8 @@ var (
 // A job at a fixed hour runs once even if the clocks repeat that hour. If they skip it, a CronJob runs
 // when they change. A DailyJob, WeeklyJob or MonthlyJob is delayed by the length of the change instead,
 // and that run also counts for any times that it passes. For this purpose, NewJob sets WithCronImplementation
-// and WithDaylightSavingsTimePolicy. To override them, use options and not WithGlobalJobOptions.
+// and WithDaylightSavingsTimePolicy. To override them, use options and not WithGlobalJobOptions. For a CronJob,
+// DaylightSavingsTimeSkip also needs WithCronImplementation(gocron.NewDefaultCron(withSeconds)).
 func NewJob(scheduler gocron.Scheduler, locks *quorum.Locker, key string, schedule gocron.JobDefinition, fn func(context.Context) error, options ...gocron.JobOption) (gocron.Job, error) {
 	if scheduler == nil {
 		return nil, fmt.Errorf("%w: the job %q has no scheduler", quorum.ErrInvalidOption, key)

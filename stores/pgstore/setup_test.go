@@ -45,7 +45,7 @@ func TestSetupRejectsASchemaThatHasLostItsLockTable(t *testing.T) {
 	t.Parallel()
 	s, schema, p := fresh(t)
 	run(t, p, fmt.Sprintf("drop table %s.lock cascade", schema))
-	if err := s.Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "drop the schema") {
-		t.Errorf("Setup = %v, want advice to drop the schema", err)
+	if err := s.Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "drop only quorum's tables") {
+		t.Errorf("Setup = %v, want advice that spares other tables in the schema", err)
 	}
 }
