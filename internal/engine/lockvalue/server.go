@@ -32,6 +32,17 @@ func NewStore(s Server, r core.Request, bulkLimit time.Duration) Store {
 	return &serverStore{s, r, max(r.Limit, bulkLimit)}
 }
 
+// Patient returns a Store from [NewStore] with a longer timeout for its page and record. That is half of the
+// bulkLimit, so that an [Operation] still has time to report why it has failed.
+func Patient(s Store) Store {
+	if s, ok := s.(*serverStore); ok {
+		patient := *s
+		patient.request.Limit = max(s.request.Limit, s.bulkLimit/2)
+		return &patient
+	}
+	return s
+}
+
 type serverStore struct {
 	Server
 	request   core.Request

@@ -26,9 +26,23 @@ func (r *Round) view(i int) (own page, highest number, outsider bool) {
 	}
 	if !l.accepted.Load() {
 		l.own, l.highest = l.page.Own, highest
+		l.witnessed.Store(r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil || r.stores[j] == nil }))
+	}
+	if outsider && r.hasAllPages() { // without one, a member can tie with the outsider, and must still renew its leases
+		r.known[i].Store(false)
 	}
 	l.judged = true
 	return *l.page, highest, outsider
+}
+
+// hasAllPages reports whether each store that takes part has been read. The caller holds the state's mutex.
+func (r *Round) hasAllPages() bool {
+	for i := range r.leaves {
+		if r.leaves[i].takesPart && r.leaves[i].page == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // conflict reports whether each of two leaves knows another server under the other's name, or both claim

@@ -29,6 +29,7 @@ const (
 type Round struct {
 	*Roster
 	began       clock.Instant
+	patient     bool // it waits longer for pages
 	leaves      []leaf
 	allTried    chan struct{}   // closed once a reading of each store has ended
 	enoughRead  context.Context // canceled once verdicts no longer wait for pages; see maxPatience
@@ -36,7 +37,8 @@ type Round struct {
 	// overturned is set if a store that was accepted is then rejected. No later grant of the round
 	// counts then, because it could complete a quorum with that store's.
 	overturned atomic.Bool
-	publishing chan struct{} // has an element while publish runs
+	publishing chan struct{}         // has an element while publish runs
+	second     atomic.Pointer[Round] // see VerifyValues
 
 	state     sync.Mutex // guards the leaves and the following fields
 	untried   int
@@ -46,9 +48,10 @@ type Round struct {
 // leaf is what a round knows about one store.
 type leaf struct {
 	accepted  atomic.Bool
-	exam      *exam // the latest
-	takesPart bool  // it is not known to lack values
-	page      *page // nil until the store has been read
+	witnessed atomic.Bool // its verdict is based on its own page and those of a quorum
+	exam      *exam       // the latest
+	takesPart bool        // it is not known to lack values
+	page      *page       // nil until the store has been read
 	judged    bool
 	own       number // if judged: its number at the time
 	highest   number // if judged: the highest number that the others had for its name
@@ -162,7 +165,7 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 			if wasAccepted := r.leaves[i].accepted.Swap(err == nil); wasAccepted && err != nil {
 				r.overturned.Store(true)
 			}
-			if err == nil {
+			if err == nil && r.leaves[i].witnessed.Load() {
 				r.known[i].Store(true)
 			}
 			e.err = err
@@ -173,6 +176,7 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 	defer cancel()
 	context.AfterFunc(grace, allowClose) // ends immediately
 	if takesPart, err := r.read(i, e.repeat); !takesPart {
+		r.known[i].Store(true)
 		decide(nil)
 		return
 	} else if err != nil {
@@ -227,7 +231,9 @@ func (r *Round) contradicted(leaf, late int) *exam {
 		return nil
 	}
 	known := witness.page.Names[r.names[leaf]]
-	if (l.highest.before(known) && known != l.own) || r.conflict(leaf, late) {
+	supersedes := l.highest.before(known) && known != l.own
+	mayBreakTie := !l.accepted.Load() && !known.isZero() && known == l.own
+	if supersedes || mayBreakTie || r.conflict(leaf, late) {
 		return l.exam
 	}
 	return nil
@@ -235,7 +241,11 @@ func (r *Round) contradicted(leaf, late int) *exam {
 
 // update reads the page of a leaf, and writes it if edit is not nil and changes it.
 func (r *Round) update(i int, edit func(*page)) (page, error) {
-	p, err := lockvalue.UpdateRoster(r.ctx, r.stores[i], edit)
+	store := r.stores[i]
+	if r.patient {
+		store = lockvalue.Patient(store)
+	}
+	p, err := lockvalue.UpdateRoster(r.ctx, store, edit)
 	if err == nil {
 		r.state.Lock()
 		defer r.state.Unlock()

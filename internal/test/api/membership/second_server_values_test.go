@@ -3,10 +3,12 @@ package membership_test
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/stores/memstore"
 	"github.com/quorumlock/quorum/storetest"
@@ -135,4 +137,94 @@ func TestServerOfAnotherDeploymentRenewsNoLease(t *testing.T) {
 			})
 		})
 	}
+}
+
+// failPageReads makes the next n requests for a store's page fail.
+func failPageReads(b *testbed.Bed, store int, n int32) {
+	var count atomic.Int32
+	b.Inject(storetest.On(func(c storetest.Call) bool {
+		return c.Request.Key == lockvalue.RosterKey && count.Add(1) <= n
+	}, storetest.Fail(nil)), store)
+}
+
+func TestServerOfAnotherDeploymentWithAnUnreadablePageExchangesNoValue(t *testing.T) {
+	for name, fault := range map[string]func(staging *testbed.Bed){
+		"two lost requests":     func(b *testbed.Bed) { failPageReads(b, 2, 2) },
+		"slower than CallLimit": func(b *testbed.Bed) { b.Inject(testbed.RoundTripOf(1100*time.Millisecond), 2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inTwoDeployments(t, func(t *testing.T, production, staging *testbed.Bed, wrong *quorum.CombinedStore) {
+				fault(staging)
+				l := production.LockerOf(wrong)
+				if got, err := testbed.Must(t, l, "k", quorum.Wait(time.Minute)).Value(t.Context()); got != "production" || err != nil {
+					t.Errorf("Lease.Value = %q, %v", got, err)
+				}
+				lease := testbed.Must(t, l, "new", quorum.Wait(time.Minute))
+				for range 3 {
+					if err := lease.SetValue(t.Context(), "production"); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(5 * time.Second)
+				}
+				staging.Heal(2)
+				if entry := staging.Entry(2, "new"); entry != "" {
+					t.Errorf("staging has the entry %q", entry)
+				}
+			})
+		})
+	}
+}
+
+func TestServerOfAnotherDeploymentReceivesNoValueWhileTheOthersAreDown(t *testing.T) {
+	inTwoDeployments(t, func(t *testing.T, production, staging *testbed.Bed, wrong *quorum.CombinedStore) {
+		lease := testbed.Must(t, production.LockerOf(wrong), "new", quorum.Wait(time.Minute), quorum.TTL(time.Minute))
+		if err := lease.SetValue(t.Context(), "one"); err != nil {
+			t.Fatal(err)
+		}
+		production.Down(0, 1)
+		time.Sleep(16 * time.Second) // the earlier verdict expires
+		_ = lease.SetValue(t.Context(), "two")
+		production.Settle()
+		if entry := staging.Entry(2, "new"); entry != "" {
+			t.Errorf("staging has the entry %q", entry)
+		}
+	})
+}
+
+func TestValuesAreAvailableAlthoughARoundLacksPages(t *testing.T) {
+	for name, fault := range map[string]func(*testbed.Bed, *quorum.Locker){
+		"slower than CallLimit": func(b *testbed.Bed, _ *quorum.Locker) { b.Inject(testbed.RoundTripOf(1500*time.Millisecond), 0, 1, 2) },
+		"two lost requests":     func(b *testbed.Bed, _ *quorum.Locker) { b.Down(2); failPageReads(b, 0, 2) },
+		"after an outage": func(b *testbed.Bed, l *quorum.Locker) {
+			b.Down(1, 2)
+			_, _ = l.Value(b.T.Context(), "k")
+			b.Heal(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inUsedSet(t, func(t *testing.T, b *testbed.Bed) {
+				b.ShortLived(func(l *quorum.Locker) { testbed.SaveValue(t, l, "k", "saved") })
+				l := b.Locker()
+				fault(b, l)
+				wantValue(t, l, "saved")
+			})
+		})
+	}
+}
+
+// Without the page of a, b ties with the other deployment's c.
+func TestLostPageReadWithAWrongAddressEndsNoLeaseAndFailsNoRead(t *testing.T) {
+	inTwoDeployments(t, func(t *testing.T, production, _ *testbed.Bed, wrong *quorum.CombinedStore) {
+		l := production.LockerOf(wrong)
+		lease := testbed.Must(t, l, "k", quorum.Wait(time.Minute))
+		time.Sleep(time.Second)
+		failPageReads(production, 0, 1)
+		for range 60 {
+			time.Sleep(time.Second)
+			wantValue(t, l, "production")
+		}
+		if err := lease.Err(); err != nil {
+			t.Error(err)
+		}
+	})
 }
