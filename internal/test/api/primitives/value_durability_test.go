@@ -77,6 +77,16 @@ func (b volatileBed) clientOf(members ...quorum.Store) *quorum.Locker {
 	return b.Locker()
 }
 
+func (b volatileBed) volatileWarning() error {
+	b.Settle()
+	for _, e := range b.EventsOf(quorum.EventAdvice) {
+		if errors.Is(e.Err, quorum.ErrUnsupported) {
+			return e.Err
+		}
+	}
+	return nil
+}
+
 func runTick(t *testing.T, l *quorum.Locker, tick string, options ...quorum.Option) (ran bool, err error) {
 	err = l.Once(t.Context(), "job", tick, func(context.Context, *quorum.Lease) error { ran = true; return nil }, options...)
 	return ran, err
@@ -159,7 +169,7 @@ func TestVolatileStoresOfNestedSetsFormAQuorum(t *testing.T) {
 }
 
 // Store b is down when the job starts, so nothing shows that a and b form a volatile quorum.
-func TestRunningJobIsRecordedOnlyWithADurableStore(t *testing.T) {
+func TestRunningJobIsRecordedWithAWarningUnlessADurableStoreHasIt(t *testing.T) {
 	for name, durableFails := range map[string]bool{"available": false, "unavailable": true} {
 		t.Run(name, func(t *testing.T) {
 			inVolatileBubble(t, "vvd", func(t *testing.T, b volatileBed) {
@@ -172,8 +182,8 @@ func TestRunningJobIsRecordedOnlyWithADurableStore(t *testing.T) {
 					}
 					return nil
 				})
-				if errors.Is(err, quorum.ErrNotRemembered) != durableFails || (err == nil) == durableFails {
-					t.Errorf("Once = %v", err)
+				if warning := b.volatileWarning(); err != nil || (warning != nil) != durableFails {
+					t.Errorf("Once = %v with the warning %v", err, warning)
 				}
 			})
 		})
@@ -186,8 +196,8 @@ func TestJobIsRecordedAlthoughItsStoreHasBecomeVolatile(t *testing.T) {
 			b.volatile[0].Store(true)
 			return nil
 		})
-		if wantVolatile(t, err, `"a"`); !errors.Is(err, quorum.ErrNotRemembered) {
-			t.Errorf("Once = %v, which does not say that the job may run again", err)
+		if wantVolatile(t, b.volatileWarning(), `"a"`); err != nil {
+			t.Errorf("Once = %v", err)
 		}
 		b.volatile[0].Store(false)
 		if ran, err := runTick(t, b.client(0), "1"); ran || err != nil {
