@@ -12,7 +12,7 @@ type Report struct {
 	Errs      []error   // by store: why it cannot serve values
 	Restoring []bool    // by store: values are still being copied to it
 	LostAt    time.Time // the latest possible loss; see [Health]
-	HadValues bool      // a loss was detected in a set that is known to have had values
+	WasUsed   bool      // a loss was detected in a set that showed earlier use
 }
 
 // Inspect probes the given stores. If one is incomplete, it starts the recovery and waits for it
@@ -66,7 +66,7 @@ func (r *Report) probe(ctx context.Context, all []Store, stores []int) (incomple
 				r.LostAt = at
 			}
 		}
-		r.HadValues = r.HadValues || !health[i].LostAt.IsZero()
+		r.WasUsed = r.WasUsed || !health[i].LostAt.IsZero()
 	}
 	return incomplete
 }

@@ -75,7 +75,6 @@ type Set struct {
 	chooseID sync.Once
 	id       string // identifies this client in a claim
 	blocked  atomic.Bool
-	sawValue atomic.Bool
 	noQuorum sync.Map // by index of a store; see RecoveredWithoutQuorum
 }
 

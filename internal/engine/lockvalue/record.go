@@ -26,7 +26,7 @@ const (
 type record struct {
 	progress
 	LostAt   time.Time  `json:"lost_at,omitzero"`   // when the store was last restored from too few others
-	EmptyAt  time.Time  `json:"empty_at,omitzero"`  // replaces LostAt if no value is known to have existed; see Health
+	EmptyAt  time.Time  `json:"empty_at,omitzero"`  // replaces LostAt if no store showed earlier use; see Health
 	RaisedAt time.Time  `json:"raised_at,omitzero"` // see Set.KeepComplete
 	Check    emptyCheck `json:"empty_check,omitzero"`
 
@@ -86,8 +86,8 @@ func updateRecord(ctx context.Context, store Store, edit func(*record) error) (r
 type Health struct {
 	Complete bool
 	LostAt   time.Time // when a possible loss was detected; zero if not within the last day
-	// EmptyAt is like LostAt for a recovery that found no value at all, as it also does in a set
-	// that never had any.
+	// EmptyAt is like LostAt for a recovery that found no value and no other sign of earlier use, as it
+	// also does in a new set.
 	EmptyAt time.Time
 }
 

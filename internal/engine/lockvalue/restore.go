@@ -39,9 +39,6 @@ func IsLoss(err error) bool {
 // The set has then not proven to be new. keptRecord says that the store shows earlier use.
 func (s *Set) RecoveredWithoutQuorum(store int, keptRecord bool) { s.noQuorum.Store(store, keptRecord) }
 
-// SawValue notes that this client has read or written a value, which proves that stores without any have lost it.
-func (s *Set) SawValue() { s.sawValue.Store(true) }
-
 func (s *Set) hadNoQuorum(store int) bool {
 	_, ok := s.noQuorum.Load(store)
 	return ok
@@ -265,18 +262,21 @@ func (r *restoration) save(ctx context.Context, i int, edit func(*record)) (err 
 // finish marks the targets as complete. A possible loss is reported first, so that no job runs
 // again before the report. found says whether any store had a value.
 //
-// New stores look exactly like stores that have all lost everything. If nothing shows earlier use, the records
+// New stores look exactly like stores that have all lost everything. If no store shows earlier use, the records
 // therefore only note that the stores were empty, and no loss is reported.
 func (r *restoration) finish(ctx context.Context, found bool) error {
 	v := r.states
 	if loss := r.loss(ctx, found); loss != nil {
-		hadValues := found || r.sawValue.Load()
-		if hadValues || slices.ContainsFunc(v.filter(v.responded), r.showsUse) {
+		used := found || slices.ContainsFunc(v.filter(v.responded), r.showsUse)
+		noted := r.targets
+		if used {
 			r.ReportLoss(r.Stores[r.targets[0]].Name(), loss)
+		} else {
+			noted = v.filter(func(i int) bool { return !v.complete(i) }) // for showsUse, when their quarantine ends
 		}
-		v.each(r.targets, func(i int) error {
+		v.each(noted, func(i int) error {
 			return r.save(ctx, i, func(rec *record) {
-				if hadValues {
+				if used {
 					rec.LostAt = time.Now()
 				} else {
 					rec.EmptyAt = time.Now()
@@ -295,10 +295,10 @@ func (r *restoration) finish(ctx context.Context, found bool) error {
 }
 
 // showsUse reports whether a store was in use before this recovery. Stores that start together can become
-// complete one after the other, so one that has only just been found empty does not count.
+// complete one after the other, so one that was found empty only just now, or together with a target, does not count.
 func (r *restoration) showsUse(i int) bool {
 	keptRecord, _ := r.noQuorum.Load(i)
-	startedEmpty := time.Since(r.states[i].record.EmptyAt) < r.MaxTTL
+	startedEmpty := time.Since(r.states[i].record.EmptyAt) < r.MaxTTL || !r.states[r.targets[0]].record.EmptyAt.IsZero()
 	return keptRecord == true || (r.states.complete(i) && !startedEmpty)
 }
 

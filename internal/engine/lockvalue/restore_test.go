@@ -186,16 +186,16 @@ func TestRecoveryWithoutAnyValueIsRecordedApartFromALoss(t *testing.T) {
 	f := newFixture()
 	for i, s := range []*fakeStore{f.target, f.source, f.stale} {
 		_ = s.wipe()
-		f.RecoveredWithoutQuorum(i, true)
+		f.RecoveredWithoutQuorum(i, false)
 	}
 	w := NewWorker(&f.Set)
-	if err := w.Restore(t.Context()); err != nil || f.losses != 1 {
-		t.Fatalf("Restore = %v with %d reports, want one report", err, f.losses)
+	if err := w.Restore(t.Context()); err != nil || f.losses != 0 {
+		t.Fatalf("Restore = %v with %d reports, want none", err, f.losses)
 	}
 	if text := f.target.values[RecordKey].Text; strings.Contains(text, "lost_at") {
 		t.Errorf("the record is %s, want no lost_at", text)
 	}
-	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); r.LostAt.IsZero() || r.HadValues {
+	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); r.LostAt.IsZero() || r.WasUsed {
 		t.Errorf("Inspect = %+v, want a possible loss without values", r)
 	}
 
@@ -205,7 +205,7 @@ func TestRecoveryWithoutAnyValueIsRecordedApartFromALoss(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); !r.HadValues {
+	if r := w.Inspect(t.Context(), []int{0, 1, 2}, time.Minute); !r.WasUsed {
 		t.Errorf("Inspect = %+v, which hides an earlier loss of values", r)
 	}
 }
