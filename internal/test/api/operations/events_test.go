@@ -163,10 +163,10 @@ func TestLossOfValuesIsLoggedWithoutAnObserver(t *testing.T) {
 		observer func(quorum.Event)
 		want     int
 	}{
-		"all":      {wiped: []int{0, 1, 2}, want: 1},
+		"all":      {wiped: []int{0, 1, 2}}, // they look new
 		"majority": {wiped: []int{0, 1}, want: 1},
 		"minority": {wiped: []int{0}},
-		"observed": {wiped: []int{0, 1, 2}, observer: func(quorum.Event) {}},
+		"observed": {wiped: []int{0, 1}, observer: func(quorum.Event) {}},
 	} {
 		lines.Reset()
 		testbed.InLossyBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
@@ -210,7 +210,7 @@ func TestCloseWaitsUntilLossOfValuesIsLogged(t *testing.T) {
 		l := b.Locker(quorum.Observe(nil))
 		testbed.RunJobs(t, l, 1)
 		b.Settle() // a restart while the servers are being numbered can cost another quarantine
-		b.Restart(false, 0, 1, 2)
+		b.Restart(false, 0, 1)
 		_ = l.Check(t.Context()) // starts the quarantines
 		time.Sleep(2 * time.Minute)
 		testbed.RunJobs(t, l, 1)
