@@ -3,6 +3,6 @@ module github.com/quorumlock/quorum/mw/cronmw
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270109095602-66a84b5f3ff5
+	github.com/quorumlock/quorum v0.0.0-20270109194740-03fd8aabe419
 	github.com/robfig/cron/v3 v3.0.1
 )

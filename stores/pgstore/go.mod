@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/quorumlock/quorum v0.0.0-20270109095602-66a84b5f3ff5
+	github.com/quorumlock/quorum v0.0.0-20270109194740-03fd8aabe419
 	golang.org/x/sync v0.25.0
 )
 
