@@ -194,7 +194,11 @@ func TestServerOfAnotherDeploymentReceivesNoValueWhileTheOthersAreDown(t *testin
 func TestValuesAreAvailableAlthoughARoundLacksPages(t *testing.T) {
 	for name, fault := range map[string]func(*testbed.Bed, *quorum.Locker){
 		"slower than CallLimit": func(b *testbed.Bed, _ *quorum.Locker) { b.Inject(testbed.RoundTripOf(1500*time.Millisecond), 0, 1, 2) },
-		"two lost requests":     func(b *testbed.Bed, _ *quorum.Locker) { b.Down(2); failPageReads(b, 0, 2) },
+		"two lost requests": func(b *testbed.Bed, _ *quorum.Locker) {
+			b.Down(2)
+			failPageReads(b, 0, 2)
+			b.Inject(testbed.RoundTripOf(10*time.Millisecond), 1) // both requests then belong to the first round
+		},
 		"after an outage": func(b *testbed.Bed, l *quorum.Locker) {
 			b.Down(1, 2)
 			_, _ = l.Value(b.T.Context(), "k")
