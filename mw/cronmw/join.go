@@ -8,7 +8,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/schedules"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 

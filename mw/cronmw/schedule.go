@@ -6,8 +6,8 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/quorumlock/quorum/internal/engine/schedules"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 )
 
 // sharedSchedule returns a replacement for a schedule that depends on when the process started, or

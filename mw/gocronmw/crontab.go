@@ -7,7 +7,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 	"github.com/robfig/cron/v3"
 
-	"github.com/quorumlock/quorum/internal/engine/schedules"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 )
 
 // crontabParser accepts every crontab that gocron does, with or without seconds.

@@ -16,8 +16,8 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/schedules"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/schedules"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 	"github.com/quorumlock/quorum/mw"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 	"github.com/robfig/cron/v3"
 
-	"github.com/quorumlock/quorum/internal/engine/schedules"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 )
 
 // sharedTick maps the time for which this machine scheduled a run to one that does not depend on

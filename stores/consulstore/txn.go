@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/storekit/batch"
 	"github.com/quorumlock/quorum/internal/storekit/modelstore"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 )
 
 // This file lets a poll also read the locks whose polls are almost due, so that a client that waits for many keys does
@@ -68,7 +68,7 @@ func (s *Store) withdrawPoll(p *plannedPoll) (taken bool) {
 // awaitPoll returns when the lock of a taken poll was read. It returns the zero time if the request has
 // failed or is overdue, so that a dead connection does not hide all of its keys until the timeout.
 func (s *Store) awaitPoll(ctx context.Context, p *plannedPoll, timeout time.Duration) time.Time {
-	overdue := time.NewTimer(time.Until(p.taken.Add(batching.Overdue(time.Duration(s.latency.Load()), timeout))))
+	overdue := time.NewTimer(time.Until(p.taken.Add(hint.Overdue(time.Duration(s.latency.Load()), timeout))))
 	defer overdue.Stop()
 	select {
 	case <-p.done:

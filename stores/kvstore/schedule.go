@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 )
 
 // kind classifies jobs.
@@ -68,7 +68,7 @@ type scheduler struct {
 type group struct {
 	key   string
 	write bool
-	reads *batching.Caller // instead of a key: the shared reads of this caller
+	reads *hint.Caller // instead of a key: the shared reads of this caller
 }
 
 func (g group) sharesTurns() bool { return g.key != "" || g.reads != nil }
@@ -213,7 +213,7 @@ func (s *scheduler) explain(j *job) error {
 	case s.drained != nil:
 		return errClosed
 	case j.isSurplus():
-		return batching.ErrSurplus
+		return hint.ErrSurplus
 	case j.ctx.Err() == context.Canceled:
 		return context.Canceled
 	case time.Now().Before(s.backoff.resume):

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/engine/batch"
 	"github.com/quorumlock/quorum/internal/engine/delay"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
 
@@ -58,7 +58,7 @@ func (c *call) awaitEndOfGap(ctx context.Context, key string) {
 	serverTime := v.status.Time.Add(c.config.Clock.Now().Sub(v.received))
 	gapLeft := gapLength - serverTime.Sub(serverTime.Truncate(gapPeriod))
 	left := partOfTimeLeft(ctx, 1, gapPeriod)
-	if deadline := batching.OriginOf(ctx).Deadline; !deadline.IsZero() {
+	if deadline := hint.OriginOf(ctx).Deadline; !deadline.IsZero() {
 		left = min(left, time.Until(deadline))
 	}
 	if d := min(gapLeft, left/2, left-gapReserve*time.Duration(c.latency.Load())); d > 0 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
@@ -20,7 +20,7 @@ import (
 type waiter struct {
 	id     core.ID
 	wait   quorum.WaitKind
-	origin batching.Origin
+	origin hint.Origin
 }
 
 // noteWaiter records a request that waits. A watch may start after the request.

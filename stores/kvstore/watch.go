@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	batching "github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/protocol/model"
 	"github.com/quorumlock/quorum/internal/storekit/request"
 )
@@ -74,7 +74,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var polled time.Time
-	var caller *batching.Caller
+	var caller *hint.Caller
 	last := noPoll
 	defer func() { s.movePoller(caller, nil) }()
 	for {
@@ -134,7 +134,7 @@ func (s *Store) poll(ctx context.Context, r *quorum.Request, w *watcher) error {
 
 // movePoller records that a watch polls for another caller, and returns how many watches poll for that one.
 // Either caller may be nil.
-func (s *Store) movePoller(from, to *batching.Caller) (pollers int) {
+func (s *Store) movePoller(from, to *hint.Caller) (pollers int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if to != nil {

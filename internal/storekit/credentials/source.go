@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"sync/atomic"
 
-	"github.com/quorumlock/quorum/internal/engine/dsn"
+	"github.com/quorumlock/quorum/internal/dsn"
 )
 
 // Fields lists the parts of a DSN, other than the password, that a store reads again when it

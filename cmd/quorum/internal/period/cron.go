@@ -10,8 +10,8 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/quorumlock/quorum/internal/engine/schedules"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 )
 
 // isCronSchedule reports whether text is meant as a cron schedule, even if it is malformed.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorum/internal/engine/schedules"
 	"github.com/quorumlock/quorum/internal/engine/ticks"
 	"github.com/quorumlock/quorum/internal/settings/machinestores"
+	"github.com/quorumlock/quorum/internal/settings/schedules"
 )
 
 // Tick is the occasion for which a job runs.

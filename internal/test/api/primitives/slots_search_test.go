@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -45,7 +45,7 @@ type sharing struct {
 func (s *sharing) Unwrap() quorum.Store { return s.Store }
 
 func (s *sharing) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
-	if batch.OriginOf(ctx).Caller != nil {
+	if hint.OriginOf(ctx).Caller != nil {
 		s.shared.Store(true)
 	}
 	return s.Store.Acquire(ctx, r)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/batch"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 	"github.com/quorumlock/quorum/storetest"
 )
@@ -29,10 +29,10 @@ func rejectedAsSurplus(cause error) error {
 
 func (s *droppingStore) Acquire(ctx context.Context, r quorum.Request) (quorum.Grant, error) {
 	if s.hung.Load() {
-		time.Sleep(batch.Stalled(r.Limit))
-		if batch.OriginOf(ctx).IsAbandoned() {
+		time.Sleep(hint.Stalled(r.Limit))
+		if hint.OriginOf(ctx).IsAbandoned() {
 			s.dropped.Add(1)
-			return quorum.Grant{}, rejectedAsSurplus(quorum.Undelivered(batch.ErrSurplus))
+			return quorum.Grant{}, rejectedAsSurplus(quorum.Undelivered(hint.ErrSurplus))
 		}
 	}
 	return s.Spoiled.Acquire(ctx, r)
@@ -110,7 +110,7 @@ func (s *scriptedRejections) Release(context.Context, quorum.Request) error {
 
 // On a hung server, a needless release would delay Close and make it fail.
 func TestDroppedAcquisitionIsReleasedOnlyIfAnotherRequestMayHaveLeftState(t *testing.T) {
-	unsent := rejectedAsSurplus(quorum.Undelivered(batch.ErrSurplus))
+	unsent := rejectedAsSurplus(quorum.Undelivered(hint.ErrSurplus))
 	queued := &quorum.RefusedError{Outcome: quorum.OutcomeContended, Ticket: 1}
 	for name, test := range map[string]struct {
 		errs     []error
@@ -118,7 +118,7 @@ func TestDroppedAcquisitionIsReleasedOnlyIfAnotherRequestMayHaveLeftState(t *tes
 	}{
 		"nothing was sent":       {[]error{unsent}, 0},
 		"the owner was queued":   {[]error{queued, unsent}, 1},
-		"a duplicate may arrive": {[]error{rejectedAsSurplus(batch.ErrSurplus)}, 1},
+		"a duplicate may arrive": {[]error{rejectedAsSurplus(hint.ErrSurplus)}, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store := &scriptedRejections{Store: testbed.RemoteServers(1)[0], errs: test.errs}

@@ -1,4 +1,5 @@
-package batch
+// Package hint carries advice from a Locker to its stores in the context of a request. A store may ignore it.
+package hint
 
 import (
 	"context"
