@@ -73,7 +73,7 @@ func (c *Client) startFollowing() {
 	var tick func()
 	tick = func() {
 		c.readStage()
-		if !f.Done {
+		if !f.Done() {
 			c.After(stagePollInterval, tick)
 		}
 	}
@@ -83,7 +83,7 @@ func (c *Client) startFollowing() {
 // readStage reads the stage of the change and passes the result to all leases.
 func (c *Client) readStage() {
 	f := c.follower
-	if f == nil || f.polling || f.Done || c.closed {
+	if f == nil || f.polling || f.Done() || c.closed {
 		return
 	}
 	f.polling = true
@@ -95,7 +95,7 @@ func (c *Client) readStage() {
 		}
 		c.After(0, func() {
 			f.polling = false
-			f.Observe(f.Locate(f.reading, reading.Responses()))
+			f.Observe(core.Locate(f.reading, f.Position, reading.Responses()))
 			c.use(c.sim.cfg.Change.setAt(f.Position))
 			for _, l := range slices.Clone(c.leases) {
 				l.m.Retarget(c.Now(), f.Position)

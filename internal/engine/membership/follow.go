@@ -136,7 +136,7 @@ func (f *Follower) run() {
 		close(done)
 		switch at := f.state.Position; {
 		case !f.Active(): // it was closed during the reading
-		case f.state.Done || f.client.StoresClosed(at):
+		case f.state.Done() || f.client.StoresClosed(at):
 			f.client.Finish(f.ctx)
 			f.cancel()
 		case at != core.PositionOld:
@@ -168,8 +168,9 @@ func (f *Follower) read() {
 		return
 	}
 	f.state.Observe(r.Location)
-	// The stores may know the joint set by its second fingerprint; see Stores.OtherJoint.
-	otherJointInUse := r.Joint != s.Change.Joint && r.Status == core.StatusServed && r.Position != core.PositionNew
+	// If the two sets differ in MaxTTL, the joint set has two possible fingerprints; see Stores.OtherJoint. A client
+	// that began to follow before the change did has had to guess, and now adopts the one that the stores serve.
+	otherJointInUse := r.Joint != s.Change.Joint && r.Served() && r.Position != core.PositionNew
 	if otherJointInUse {
 		s.Change.Joint, s.OtherJoint = r.Joint, s.Change.Joint
 	}

@@ -58,14 +58,6 @@ func (s *Stores) valuesInNewSet(ctx context.Context, store int) lockvalue.Store 
 	return s.valuesAs(server, s.Change.To, 0)
 }
 
-// readOne returns the sets that a server serves, and the answer to its [core.RetirementQuery].
-func (s *Stores) readOne(ctx context.Context, server Server) (core.Response, error) {
-	begin := time.Now()
-	a, err := server.ReadSets(ctx, s.Request)
-	a.Retired = err == nil && s.hasRetirementRecord(ctx, server, a.Sets, begin)
-	return a, err
-}
-
 // hasRetirementRecord answers the [core.RetirementQuery] for a server that has just reported sets, in a reading that
 // started at begin. A record that cannot be read counts as missing.
 func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets core.Fingerprints, begin time.Time) bool {
@@ -111,14 +103,7 @@ func (s *Stores) recordDeadline(begin time.Time) time.Time {
 // read queries some of the stores, until all have responded or enough returns true. The others
 // count as unresponsive.
 func (s Stores) read(ctx context.Context, stores core.Mask, enough func([]core.SetsResponse) bool) []core.SetsResponse {
-	var indexes []int
-	var servers []Server
-	for i, server := range s.Servers {
-		if stores.Has(i) {
-			indexes = append(indexes, i)
-			servers = append(servers, server)
-		}
-	}
+	indexes := slices.Collect(stores.All())
 	responses := func(replies []fanout.Reply[core.Response]) []core.SetsResponse {
 		all := make([]core.SetsResponse, len(s.Servers))
 		for n, r := range replies {
@@ -128,7 +113,13 @@ func (s Stores) read(ctx context.Context, stores core.Mask, enough func([]core.S
 		}
 		return all
 	}
-	replies := fanout.Until(ctx, s.Stragglers, s.Request.Limit, servers, s.readOne, func(r []fanout.Reply[core.Response]) bool {
+	readOne := func(ctx context.Context, server Server) (core.Response, error) {
+		begin := time.Now()
+		a, err := server.ReadSets(ctx, s.Request)
+		a.Retired = err == nil && s.hasRetirementRecord(ctx, server, a.Sets, begin)
+		return a, err
+	}
+	replies := fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, stores), readOne, func(r []fanout.Reply[core.Response]) bool {
 		return enough(responses(r))
 	})
 	return responses(replies)
@@ -144,17 +135,17 @@ type Reading struct {
 // that more stores serve.
 func (s *Stores) locate(at core.Position, responses []core.SetsResponse) Reading {
 	sets := s.Change
-	if s.OtherJoint != 0 && serving(responses, s.OtherJoint).Len() > serving(responses, sets.Joint).Len() {
+	if s.OtherJoint != 0 && core.Serving(responses, s.OtherJoint).Len() > core.Serving(responses, sets.Joint).Len() {
 		sets.Joint = s.OtherJoint
 	}
-	return Reading{core.Follower{Position: at}.Locate(sets, responses), sets.Joint}
+	return Reading{core.Locate(sets, at, responses), sets.Joint}
 }
 
 // Read reads the stage for a client that starts at the old set. Unlike a [Follower], it always
 // queries the new set, to detect that both sets are in use.
 func (s *Stores) Read(ctx context.Context) Reading {
 	responses := s.read(ctx, core.Full(len(s.Servers)), func(responses []core.SetsResponse) bool {
-		return s.locate(core.PositionOld, responses).Conclusive && s.Change.New.Met(responding(responses))
+		return s.locate(core.PositionOld, responses).Conclusive() && s.Change.New.Met(responding(responses))
 	})
 	return s.locate(core.PositionOld, responses)
 }
@@ -165,30 +156,17 @@ func (s *Stores) poll(ctx context.Context, at core.Position) Reading {
 	if at == core.PositionOld {
 		oldQuorumResponded := func(responses []core.SetsResponse) bool { return s.Change.Old.Met(responding(responses)) }
 		responses := s.read(ctx, s.Change.OldStores, oldQuorumResponded)
-		if r := s.locate(at, responses); r.Conclusive && r.Status == core.StatusServed && r.Position == at {
+		if r := s.locate(at, responses); r.Status == core.StatusServed && r.Position == at {
 			return r
 		}
 	}
 	responses := s.read(ctx, core.Full(len(s.Servers)), func(responses []core.SetsResponse) bool {
 		r := s.locate(at, responses)
-		return r.Conclusive && (at != core.PositionNew || s.Change.New.Met(responding(responses)))
+		return r.Conclusive() && (at != core.PositionNew || s.Change.New.Met(responding(responses)))
 	})
 	return s.locate(at, responses)
 }
 
 func responding(responses []core.SetsResponse) core.Mask {
-	return where(responses, func(r core.SetsResponse) bool { return r.Responded })
-}
-
-func serving(responses []core.SetsResponse, set core.Fingerprint) core.Mask {
-	return where(responses, func(r core.SetsResponse) bool { return r.Sets.Has(set) })
-}
-
-func where(responses []core.SetsResponse, f func(core.SetsResponse) bool) (stores core.Mask) {
-	for i, r := range responses {
-		if f(r) {
-			stores = stores.With(i)
-		}
-	}
-	return stores
+	return core.MaskOf(responses, func(r core.SetsResponse) bool { return r.Responded })
 }

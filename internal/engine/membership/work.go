@@ -44,7 +44,10 @@ func (c *change) perform(ctx context.Context, w work) (core.Mask, error) {
 		}
 		return w.stores, nil
 	case core.WorkReadmit:
-		return c.readmit(ctx, w), nil
+		readmit := func(i int) bool {
+			return w.stores.Has(i) && c.Recovery.Readmit(ctx, c.Recovery.Stores[i], w.responses[i].Sets) == nil
+		}
+		return core.MaskWhere(len(c.Recovery.Stores), readmit), nil
 	}
 	c.retire(ctx, w)
 	return w.stores, nil
@@ -63,27 +66,22 @@ func (c *change) initAdded(ctx context.Context, w work) (voting core.Mask) {
 	added.Stores = pick(c.Recovery.Stores, w.stores)
 	endQuarantines := added.PrepareInit(ctx)
 	oldServed := func(responses []core.SetsResponse) bool {
-		return c.Stores.Change.Old.Met(serving(responses, c.From.Fingerprint))
+		return c.Stores.Change.Old.Met(core.Serving(responses, c.From.Fingerprint))
 	}
 	if !oldServed(c.Stores.read(ctx, c.old&w.usable, oldServed)) {
 		return 0
 	}
-	voting = succeeded(w.stores, added.Apply(ctx, nil, endQuarantines))
+	errs := added.Apply(ctx, nil, endQuarantines)
+	for n, store := range slices.Collect(w.stores.All()) {
+		if errs[n] == nil {
+			voting = voting.With(store)
+		}
+	}
 
 	worker := lockvalue.NewWorker(c.valuesForInit(w))
 	defer worker.Close(ctx)
 	_ = worker.Restore(ctx) // locks do not depend on it, and clients resume it
 	return voting
-}
-
-// readmit makes stores serve the joint set after a new quarantine, and returns those that do.
-func (c *change) readmit(ctx context.Context, w work) (readmitted core.Mask) {
-	for i, s := range c.Recovery.Stores {
-		if w.stores.Has(i) && c.Recovery.Readmit(ctx, s, w.responses[i].Sets) == nil {
-			readmitted = readmitted.With(i)
-		}
-	}
-	return readmitted
 }
 
 // recordAttempts is how often a record is sent to a store.
@@ -176,23 +174,8 @@ func (s *skippedOnce) Epoch(ctx context.Context) (lockvalue.Epoch, error) {
 
 // pick returns the elements whose indexes are in stores.
 func pick[S any](all []S, stores core.Mask) (picked []S) {
-	for i, s := range all {
-		if stores.Has(i) {
-			picked = append(picked, s)
-		}
+	for i := range stores.All() {
+		picked = append(picked, all[i])
 	}
 	return picked
-}
-
-// succeeded returns the stores without an error. errs has one element for each of stores, in order.
-func succeeded(stores core.Mask, errs []error) (ok core.Mask) {
-	for i := 0; len(errs) > 0; i++ {
-		if stores.Has(i) {
-			if errs[0] == nil {
-				ok = ok.With(i)
-			}
-			errs = errs[1:]
-		}
-	}
-	return ok
 }

@@ -28,41 +28,37 @@ func (p Position) ForAcquisition() Position {
 
 // Location is the conclusion that a client draws from one reading of the stores.
 type Location struct {
-	Position Position // where the client belongs; that of its current set unless Status is StatusServed
+	Position Position // where the client belongs; that of its current set unless the location is Served
 	Status   LocationStatus
-	// Conclusive reports that no missing response could show a later position. At PositionOld, it
-	// therefore means that the change has not begun or was abandoned.
-	Conclusive bool
-	Done       bool // the client is on the new set, and the joint set is no longer served
 }
 
-// LocationStatus reports whether a reading has determined a client's position.
+// LocationStatus says how much a reading has shown.
 type LocationStatus uint8
 
 const (
 	StatusUnknown   LocationStatus = iota // too few stores responded, or they disagree on the stage
-	StatusServed                          // the stores serve the set at Position
 	StatusMismatch                        // they serve no set of the change, or both the old and the new one
-	StatusUnrelated                       // the client's current set is not part of the change
+	StatusTentative                       // they serve the old set, but missing responses may hide that the change has begun
+	StatusServed                          // they serve the set at Position
+	StatusDone                            // they serve the new set, and no longer the joint one
 )
 
-// Locate decides where a client that uses the set current belongs. The responses are
-// indexed like the stores of cfg.
+// Served reports whether the stores serve the set at Position.
+func (l Location) Served() bool { return l.Status != StatusUnknown && l.Status != StatusMismatch }
+
+// Conclusive reports whether no missing response could show a later position. At PositionOld, it
+// therefore means that the change has not begun or was abandoned.
+func (l Location) Conclusive() bool { return l.Status != StatusUnknown && l.Status != StatusTentative }
+
+// Done reports whether the change is complete, so that the stage need not be read again.
+func (l Location) Done() bool { return l.Status == StatusDone }
+
+// Locate decides where a client at a position belongs. The responses are indexed like the stores of cfg.
 //
 // Only a move to the new set needs proof, because empty stores accept any set. A client never
 // leaves the new set, because a change cannot be abandoned once that set is open.
-func Locate(cfg SetChangeConfig, current Fingerprint, responses []SetsResponse) Location {
-	var at Position
-	switch current {
-	case cfg.From:
-		at = PositionOld
-	case cfg.Joint:
-		at = PositionJoint
-	case cfg.To:
-		at = PositionNew
-	default:
-		return Location{Status: StatusUnrelated}
-	}
+func Locate(cfg SetChangeConfig, at Position, responses []SetsResponse) Location {
+	at = at.ForAcquisition() // a client on the bridge uses the joint set
 	g := groupStores(cfg, responses)
 	oldServed := cfg.Old.Met(g.old) && !g.oldRetired(cfg)
 	newServed := cfg.New.Met(g.new)
@@ -72,19 +68,24 @@ func Locate(cfg SetChangeConfig, current Fingerprint, responses []SetsResponse) 
 	someSetMayBeServed := cfg.Old.Met(g.old|undecided) || cfg.metByBoth(g.old|g.joint|g.new|undecided) || cfg.New.Met(g.new|undecided)
 	switch {
 	case at == PositionNew, g.opened(cfg) && !oldServed, jointServed && !oldServed && cfg.Bugs.has(BugFollowEarly):
-		return Location{Position: PositionNew, Status: StatusServed, Conclusive: true, Done: !cfg.New.Met(g.joint | undecided)}
+		if cfg.New.Met(g.joint | undecided) { // the joint set may still be served
+			return Location{PositionNew, StatusServed}
+		}
+		return Location{PositionNew, StatusDone}
 	case oldServed && newServed: // clients that know only one set have used empty stores
-		return Location{Position: at, Status: StatusMismatch, Conclusive: true}
+		return Location{at, StatusMismatch}
 	case oldServed && jointServed:
-		return Location{Position: PositionBridge, Status: StatusServed, Conclusive: true}
+		return Location{PositionBridge, StatusServed}
+	case oldServed && cfg.metByBoth(g.joint|g.unresponsive):
+		return Location{PositionOld, StatusTentative}
 	case oldServed:
-		return Location{Position: PositionOld, Status: StatusServed, Conclusive: !cfg.metByBoth(g.joint | g.unresponsive)}
+		return Location{PositionOld, StatusServed}
 	case joinedExceptEmpty:
-		return Location{Position: PositionJoint, Status: StatusServed, Conclusive: true}
+		return Location{PositionJoint, StatusServed}
 	case someSetMayBeServed:
-		return Location{Position: at, Status: StatusUnknown}
+		return Location{at, StatusUnknown}
 	}
-	return Location{Position: at, Status: StatusMismatch, Conclusive: true}
+	return Location{at, StatusMismatch}
 }
 
 // storeGroups groups the stores by their responses. A store that serves a set together with the joint
@@ -95,21 +96,20 @@ type storeGroups struct {
 	recorded            Mask // the stores that serve the new set and record that the old one is retired
 }
 
-func groupStores(cfg SetChangeConfig, responses []SetsResponse) (g storeGroups) {
-	for i, r := range responses {
-		add := func(stores *Mask, condition bool) {
-			if condition {
-				*stores = stores.With(i)
-			}
-		}
-		add(&g.unresponsive, !r.Responded)
-		add(&g.empty, r.Responded && r.Sets.IsEmpty())
-		add(&g.old, r.Responded && r.Sets.Has(cfg.From))
-		add(&g.joint, r.Responded && r.Sets.Has(cfg.Joint))
-		add(&g.new, r.Responded && r.Sets.Has(cfg.To))
-		add(&g.recorded, r.Responded && r.Sets.Has(cfg.To) && r.Retired)
+func groupStores(cfg SetChangeConfig, responses []SetsResponse) storeGroups {
+	return storeGroups{
+		old:          Serving(responses, cfg.From),
+		joint:        Serving(responses, cfg.Joint),
+		new:          Serving(responses, cfg.To),
+		empty:        MaskOf(responses, func(r SetsResponse) bool { return r.Responded && r.Sets.IsEmpty() }),
+		unresponsive: MaskOf(responses, func(r SetsResponse) bool { return !r.Responded }),
+		recorded:     MaskOf(responses, func(r SetsResponse) bool { return r.Responded && r.Sets.Has(cfg.To) && r.Retired }),
 	}
-	return g
+}
+
+// Serving returns the stores that have responded and serve a set.
+func Serving(responses []SetsResponse, set Fingerprint) Mask {
+	return MaskOf(responses, func(r SetsResponse) bool { return r.Responded && r.Sets.Has(set) })
 }
 
 // opened reports whether a [SetChange] has opened the new set, after waiting for old leases and
@@ -130,27 +130,12 @@ func (g storeGroups) opened(cfg SetChangeConfig) bool {
 // still serve the old set have then missed the change or lost their data.
 func (g storeGroups) oldRetired(cfg SetChangeConfig) bool { return cfg.New.Met(g.recorded) }
 
-// Follower tracks the position of a client. It starts at Position.
-type Follower struct {
-	Position Position
-	Done     bool // the change is complete, so the stage need not be read again
-}
+// Follower tracks the location of a client.
+type Follower struct{ Location }
 
-// Locate is [Locate] for the follower's current set.
-func (f Follower) Locate(cfg SetChangeConfig, responses []SetsResponse) Location {
-	current := cfg.Joint
-	switch f.Position {
-	case PositionOld:
-		current = cfg.From
-	case PositionNew:
-		current = cfg.To
-	}
-	return Locate(cfg, current, responses)
-}
-
-// Observe moves the follower to a location. It ignores inconclusive readings.
+// Observe moves the follower to the result of a reading, unless that shows no set as served.
 func (f *Follower) Observe(l Location) {
-	if l.Status == StatusServed {
-		f.Position, f.Done = l.Position, l.Done
+	if l.Served() {
+		f.Location = l
 	}
 }

@@ -92,15 +92,37 @@ type Recovery struct {
 	wakeAt    clock.Instant
 	responded Mask // responded in this stage, or timed out
 
-	// What the store itself reported.
-	quarantined bool
-	used        bool          // it votes, or has kept its record of earlier votes
-	endsAt      clock.Instant // end of its quarantine period
-	overdue     time.Duration // time since that period elapsed
-	early       bool          // it is unused and the period has not elapsed, so only decideUnused can end the quarantine
-	usesCeiling bool          // it can be raised to an exact ceiling, instead of to the end of a step
+	standing storeStanding // of the store itself
+	own      StepReading   // its latest response
+	endsAt   clock.Instant // end of its quarantine period
+	readings
 
-	// What all stores reported since the last Start.
+	// What is kept when Start runs again.
+	quarantines [MaxMembers]string  // the quarantine that each store reported
+	scanned     Mask                // their counters need no further scan during this quarantine
+	ceiling     int64               // above the tokens of every store that was read during this quarantine
+	recheck     time.Duration       // the last pause of RecoveryRechecking
+	stuckSince  clock.Instant       // start of the wait for unresponsive stores, or Never
+	unscanned   map[int]StepReading // by store: a reading that still lacks its scan because of a claim
+	yieldedAt   clock.Instant       // when a raise was first postponed because of a claim, or Never
+
+	// The latest raise.
+	raised        Mask // the stores that were sent it, except those where it failed
+	withoutQuorum bool
+}
+
+// storeStanding is what a Recovery knows about its own store.
+type storeStanding uint8
+
+const (
+	standingUnknown         storeStanding = iota // it has not responded yet
+	standingVoting                               // it has reported that it votes
+	standingQuarantined                          // it has reported a quarantine
+	standingRaisedElsewhere                      // it has rejected the raise, because another client was first
+)
+
+// readings is what the stores have reported since the last [Recovery.Start].
+type readings struct {
 	read       Mask  // reported their step
 	voting     Mask  // reported that they are not in quarantine
 	unused     Mask  // reported that they are in quarantine and unused
@@ -108,25 +130,12 @@ type Recovery struct {
 	mismatched Mask  // reported a configuration mismatch
 	claimed    Mask  // were not scanned, because another client has claimed the scans
 	step       int64 // the highest step
-
-	// What is kept when Start runs again.
-	quarantines [MaxMembers]string // the quarantine that each store reported
-	scanned     Mask               // their counters need no further scan during this quarantine
-	ceiling     int64              // above the tokens of every store that was read during this quarantine
-	recheck     time.Duration      // the last pause of RecoveryRechecking
-	stuck       bool
-	stuckSince  clock.Instant
-	unscanned   map[int]StepReading // by store: a reading that still lacks its scan because of a claim
-	yielded     bool                // a raise has been postponed because of a claim
-	yieldedAt   clock.Instant       // when that first happened
-
-	// The latest raise.
-	raised        Mask // the stores that were sent it, except those where it failed
-	withoutQuorum bool
 }
 
 // NewRecovery returns a Recovery that has sent nothing yet.
-func NewRecovery(cfg RecoveryConfig) *Recovery { return &Recovery{cfg: cfg, wakeAt: Never} }
+func NewRecovery(cfg RecoveryConfig) *Recovery {
+	return &Recovery{cfg: cfg, wakeAt: Never, stuckSince: Never, yieldedAt: Never}
+}
 
 // Stage returns the state of the recovery.
 func (rc *Recovery) Stage() RecoveryStage { return rc.stage }
@@ -137,18 +146,18 @@ func (rc *Recovery) WithoutQuorum() bool { return rc.withoutQuorum }
 
 // Stuck reports whether the store remains in quarantine because an unresponsive store could still
 // complete a quorum.
-func (rc *Recovery) Stuck() bool { return rc.stuck }
+func (rc *Recovery) Stuck() bool { return rc.stuckSince != Never }
 
 // Mismatched reports whether the store remains in quarantine because another store serves a different set.
 func (rc *Recovery) Mismatched() bool {
-	return rc.stage == RecoveryWaiting && rc.mismatched != 0 && !rc.early
+	return rc.stage == RecoveryWaiting && rc.mismatched != 0 && !rc.mayEndEarly()
 }
 
 // Quarantined reports whether the store was found to be in quarantine.
-func (rc *Recovery) Quarantined() bool { return rc.quarantined }
+func (rc *Recovery) Quarantined() bool { return rc.standing == standingQuarantined }
 
-// ShowsUse reports whether the store's last response proves that it is not new.
-func (rc *Recovery) ShowsUse() bool { return rc.used }
+// ShowsUse reports whether the store's last response proves that it is not new. The step of a lost record is 0.
+func (rc *Recovery) ShowsUse() bool { return rc.standing == standingVoting || rc.own.Step > 0 }
 
 // Quarantine identifies the quarantine for which the other stores were last read.
 func (rc *Recovery) Quarantine() string { return rc.quarantines[rc.cfg.Store] }
@@ -157,14 +166,14 @@ func (rc *Recovery) Quarantine() string { return rc.quarantines[rc.cfg.Store] }
 // period, a client that cannot reach a store proceeds without that store's tokens. A client that
 // can reach it must be able to finish its own scans before then. A claim does not delay the first client.
 func (rc *Recovery) UsesClaims() bool {
-	return rc.overdue+ClaimMargin < rc.cfg.Request.MaxTTL
+	return rc.own.Overdue+ClaimMargin < rc.cfg.Request.MaxTTL
 }
 
 // Yielding reports whether the raise is postponed because another client has claimed the scans.
-func (rc *Recovery) Yielding() bool { return rc.stage == RecoveryRechecking && !rc.early }
+func (rc *Recovery) Yielding() bool { return rc.stage == RecoveryRechecking && !rc.mayEndEarly() }
 
 // HasYielded reports whether that has happened during this quarantine.
-func (rc *Recovery) HasYielded() bool { return rc.yielded }
+func (rc *Recovery) HasYielded() bool { return rc.yieldedAt != Never }
 
 // Remaining returns the minimum remaining time in quarantine, unless the set turns out to be unused.
 func (rc *Recovery) Remaining(now clock.Instant) time.Duration {
@@ -180,13 +189,7 @@ func (rc *Recovery) Next() clock.Instant { return rc.wakeAt }
 // Start checks whether the store is in quarantine.
 func (rc *Recovery) Start(now clock.Instant) {
 	rc.startStage(now, RecoveryChecking)
-	rc.voting = 0
-	rc.unused = 0
-	rc.read = 0
-	rc.mismatched = 0
-	rc.claimed = 0
-	rc.elapsed = 0
-	rc.step = 0
+	rc.readings = readings{}
 	rc.send(rc.cfg.Store, ReadStep, RaiseRequest{})
 }
 
@@ -202,11 +205,7 @@ func (rc *Recovery) Wake(now clock.Instant) {
 		rc.responded = Full(rc.cfg.Rule.N())
 		rc.decide(now)
 	case RecoveryChecking:
-		if !rc.quarantined {
-			rc.finish() // no response, and no sign of a quarantine
-			return
-		}
-		rc.pause(now, recoveryPause)
+		rc.onOwnResponse(now, Response{Outcome: Unknown})
 	case RecoveryRaising:
 		rc.pause(now, recoveryPause)
 	}
@@ -227,7 +226,7 @@ func (rc *Recovery) OnResponse(now clock.Instant, store int, seq uint32, a Respo
 		switch {
 		case a.Outcome == NotHeld: // another client has already raised it
 			if store == rc.cfg.Store {
-				rc.quarantined = false
+				rc.standing = standingRaisedElsewhere
 			}
 		case a.Outcome != Granted:
 			rc.raised = rc.raised.Without(store)
@@ -243,55 +242,55 @@ func (rc *Recovery) OnResponse(now clock.Instant, store int, seq uint32, a Respo
 	}
 }
 
+// onOwnResponse handles the response of the store itself, and reads the other stores if its quarantine can end.
 func (rc *Recovery) onOwnResponse(now clock.Instant, a Response) {
-	if a.Outcome == Granted {
-		rc.quarantined = a.Step.Quarantine != ""
-		rc.used = !rc.quarantined || a.Step.Step > 0 // the step of a lost record is 0
-	}
 	switch {
-	case a.Outcome != Granted && !rc.quarantined:
-		rc.finish() // no response, and no sign of a quarantine
-	case a.Outcome != Granted:
+	case a.Outcome != Granted && rc.Quarantined():
 		rc.pause(now, recoveryPause)
-	case a.Step.Quarantine == "":
+		return
+	case a.Outcome != Granted: // no response, and no sign of a quarantine
 		rc.finish()
-	default:
-		rc.endsAt = now.Add(max(a.Left, time.Millisecond))
-		rc.early = !a.Step.Over && rc.cfg.Unused && a.Step.Unused
-		if !a.Step.Over && !rc.early && !rc.cfg.Bugs.has(BugEarlyStepRead) {
-			rc.pause(now, rc.endsAt.Sub(now))
-			return
-		}
-		rc.readOthers(now, a)
+		return
+	case a.Step.Quarantine == "":
+		rc.standing, rc.own = standingVoting, a.Step
+		rc.finish()
+		return
 	}
-}
-
-// readOthers reads the other stores. own is the response of the store in quarantine.
-func (rc *Recovery) readOthers(now clock.Instant, own Response) {
-	if rc.quarantines[rc.cfg.Store] != own.Step.Quarantine {
+	rc.standing, rc.own = standingQuarantined, a.Step
+	rc.endsAt = now.Add(max(a.Left, time.Millisecond))
+	if !rc.own.Over && !rc.mayEndEarly() && !rc.cfg.Bugs.has(BugEarlyStepRead) {
+		rc.pause(now, rc.endsAt.Sub(now))
+		return
+	}
+	if rc.Quarantine() != rc.own.Quarantine {
 		// This quarantine is new, so earlier readings do not count. The counters that the store
 		// itself still has stay in force, so they need no scan.
-		rc.stuck = false
-		rc.ceiling = 0
-		rc.unscanned, rc.yielded = nil, false
+		rc.stuckSince, rc.yieldedAt = Never, Never
+		rc.ceiling, rc.unscanned = 0, nil
 		rc.scanned = Mask(0).With(rc.cfg.Store)
 	}
-	rc.overdue, rc.usesCeiling = own.Step.Overdue, own.Step.Clock > 0
 	rc.startStage(now, RecoveryReading)
 	if rc.needsScans() {
 		rc.wakeAt = rc.wakeAt.Add(rc.cfg.ScanLimit)
 	}
-	for i := range rc.cfg.Rule.N() {
-		if i != rc.cfg.Store {
-			rc.send(i, ReadStep, RaiseRequest{})
-		}
+	for i := range rc.others().All() {
+		rc.send(i, ReadStep, RaiseRequest{})
 	}
 	rc.responded = rc.responded.With(rc.cfg.Store)
-	rc.onReading(now, rc.cfg.Store, own)
+	rc.onReading(now, rc.cfg.Store, a)
 }
 
+func (rc *Recovery) others() Mask { return Full(rc.cfg.Rule.N()).Without(rc.cfg.Store) }
+
+// mayEndEarly reports whether the store is unused and its quarantine period has not elapsed. Only decideUnused
+// can then end the quarantine.
+func (rc *Recovery) mayEndEarly() bool { return rc.cfg.Unused && rc.own.Unused && !rc.own.Over }
+
+// usesCeiling reports whether the store can be raised to an exact ceiling, instead of to the end of a step.
+func (rc *Recovery) usesCeiling() bool { return rc.own.Clock > 0 }
+
 // needsScans reports whether the other stores must scan their counters to provide a ceiling.
-func (rc *Recovery) needsScans() bool { return rc.usesCeiling && !rc.early }
+func (rc *Recovery) needsScans() bool { return rc.usesCeiling() && !rc.mayEndEarly() }
 
 func (rc *Recovery) onReading(now clock.Instant, store int, a Response) {
 	if a.Outcome == Granted {
@@ -317,7 +316,7 @@ func (rc *Recovery) onReading(now clock.Instant, store int, a Response) {
 // noteBound includes a store's tokens in the ceiling. One scan per store and quarantine is
 // enough, because tokens that are confirmed later do not depend on a lost vote.
 func (rc *Recovery) noteBound(store int, s StepReading) {
-	if earlier, ok := rc.unscanned[store]; ok {
+	if earlier, ok := rc.unscanned[store]; ok { // a claim has kept this client from scanning the store
 		delete(rc.unscanned, store)
 		enteredQuarantine := s.Quarantine != "" && s.Quarantine != earlier.Quarantine
 		recoveredUnseen := earlier.Quarantine == "" && s.Base != earlier.Base
@@ -326,7 +325,7 @@ func (rc *Recovery) noteBound(store int, s StepReading) {
 		}
 	}
 	switch {
-	case !rc.usesCeiling:
+	case !rc.usesCeiling():
 		return // the store in quarantine cannot use a ceiling
 	case s.Claimed: // this bound is rounded up, so it is used only if the store fails before it is scanned
 		rc.claimed = rc.claimed.With(store)
@@ -334,7 +333,7 @@ func (rc *Recovery) noteBound(store int, s StepReading) {
 			rc.unscanned = map[int]StepReading{}
 		}
 		rc.unscanned[store] = s
-	case rc.scanned.Has(store), rc.early: // no scan was needed, so Bound would round up for nothing
+	case rc.scanned.Has(store), rc.mayEndEarly(): // no scan was needed, so Bound would round up for nothing
 		rc.ceiling = max(rc.ceiling, s.distinct(s.Floor()))
 	default:
 		rc.ceiling = max(rc.ceiling, s.DistinctBound())
@@ -369,13 +368,13 @@ func (rc *Recovery) decideUnused(now clock.Instant) {
 // higher tokens. The wait is limited to another MaxTTL; otherwise a permanently failed store would
 // block all locks until an operator intervened.
 func (rc *Recovery) decide(now clock.Instant) {
-	if rc.early {
+	if rc.mayEndEarly() {
 		rc.decideUnused(now)
 		return
 	}
 	rule := rc.cfg.Rule
 	allResponded := rc.responded == Full(rule.N())
-	silent := Full(rule.N()).Without(rc.cfg.Store) &^ rc.read
+	silent := rc.others() &^ rc.read
 	mayVote := rc.voting | silent
 	stores, req := Mask(0).With(rc.cfg.Store), RaiseRequest{Step: rc.step}
 	switch {
@@ -390,8 +389,9 @@ func (rc *Recovery) decide(now clock.Instant) {
 		rc.pause(now, recoveryPause)
 		return
 	case rule.Met(mayVote): // an unresponsive store could complete a quorum
-		rc.markStuck(now)
-		if !rc.waitedEnough(now) {
+		// If the store reports when its period elapsed, a newly started process need not repeat the wait.
+		rc.stuckSince = min(rc.stuckSince, now)
+		if waited := max(rc.own.Overdue, now.Sub(rc.stuckSince)); waited < rc.cfg.Request.MaxTTL {
 			rc.pause(now, recoveryPause)
 			return
 		}
@@ -409,8 +409,10 @@ func (rc *Recovery) decide(now clock.Instant) {
 		req.Alone = true
 	}
 	rc.withoutQuorum = req.Alone
-	if rc.claimed != 0 {
-		rc.yield(now)
+	if rc.claimed != 0 { // the raise only lacks the scans that another client has claimed, so it is postponed
+		rc.yieldedAt = min(rc.yieldedAt, now)
+		rc.startStage(now, RecoveryRechecking)
+		rc.wakeAt = now.Add(ClaimPause(now.Sub(rc.yieldedAt)))
 		return
 	}
 	if req.Alone { // no quorum stands in for the stores that have failed since they were read
@@ -420,42 +422,18 @@ func (rc *Recovery) decide(now clock.Instant) {
 			}
 		}
 	}
-	rc.stuck = false
+	rc.stuckSince = Never
 	rc.raise(now, stores, req)
-}
-
-// yield postpones a raise that only lacks the scans which another client has claimed.
-func (rc *Recovery) yield(now clock.Instant) {
-	if !rc.yielded {
-		rc.yielded, rc.yieldedAt = true, now
-	}
-	rc.startStage(now, RecoveryRechecking)
-	rc.wakeAt = now.Add(ClaimPause(now.Sub(rc.yieldedAt)))
 }
 
 // raise ends the quarantines that the given stores reported.
 func (rc *Recovery) raise(now clock.Instant, stores Mask, req RaiseRequest) {
 	rc.startStage(now, RecoveryRaising)
 	rc.raised = stores
-	for i := range rc.cfg.Rule.N() {
-		if stores.Has(i) {
-			req.Quarantine, req.Ceiling = rc.quarantines[i], rc.ceiling
-			rc.send(i, Raise, req)
-		}
+	for i := range stores.All() {
+		req.Quarantine, req.Ceiling = rc.quarantines[i], rc.ceiling
+		rc.send(i, Raise, req)
 	}
-}
-
-// markStuck starts the wait for unresponsive stores, unless it has started already.
-func (rc *Recovery) markStuck(now clock.Instant) {
-	if !rc.stuck {
-		rc.stuck, rc.stuckSince = true, now
-	}
-}
-
-// waitedEnough reports whether the wait for unresponsive stores has timed out. If the store
-// reports when its quarantine period elapsed, a newly started process need not repeat the wait.
-func (rc *Recovery) waitedEnough(now clock.Instant) bool {
-	return max(rc.overdue, now.Sub(rc.stuckSince)) >= rc.cfg.Request.MaxTTL
 }
 
 func (rc *Recovery) finish() { rc.stage, rc.wakeAt = RecoveryDone, Never }

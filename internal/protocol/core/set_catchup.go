@@ -29,19 +29,10 @@ import "slices"
 // last, after the next change had updated all stores. That change updates a quorum before any store
 // leaves the set, so a second reading shows no quorum that still has the behind flag.
 func CatchUp(isQuorum func(Mask) bool, own, old Fingerprint, before, now []SetsResponse, retired Mask) []ServeRequest {
-	var current Mask // stores that serve own
-	var flagged Mask // stores that serve own with the behind flag
-	var lagging Mask // stores that served the same other sets in both readings
-	for i, r := range now {
-		if r.Responded && r.Sets.Has(own) {
-			current = current.With(i)
-		} else if r.Responded && !r.Sets.IsEmpty() && before[i] == r {
-			lagging = lagging.With(i)
-		}
-		if r.Sets == withBehindFlag(own) {
-			flagged = flagged.With(i)
-		}
-	}
+	current := Serving(now, own)
+	flagged := MaskOf(now, func(r SetsResponse) bool { return r.Sets == withBehindFlag(own) })
+	// A lagging store has served the same other sets in both readings.
+	lagging := MaskWhere(len(now), func(i int) bool { return now[i].Responded && !now[i].Sets.IsEmpty() && now[i] == before[i] }) &^ current
 	newSetMayBeOpen := slices.ContainsFunc(now, func(r SetsResponse) bool {
 		leftOldSet := r.Sets.Has(own) && !r.Sets.Has(old)
 		return leftOldSet && (!r.Sets.servesOnly(own) || r.Sets.Committed())

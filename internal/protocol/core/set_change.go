@@ -85,6 +85,7 @@ const (
 	taskRaise                       // raising new stores above the old stores' tokens
 	taskWork                        // waiting for the caller; see ChangeWork
 	taskDone                        // finished
+	taskFailed                      // stopped, because the stores are in a state from which this change cannot continue
 )
 
 // changePause is the retry interval of a SetChange that cannot make progress.
@@ -95,7 +96,7 @@ const changePause = time.Second
 // abandons the change or repeats an abandoned or reversed one.
 //
 // SetChange only sends requests and collects their responses. [planner.plan] makes the decisions, and
-// set_change_rules.go has the numbered rules that make them safe.
+// set_change_rules.go has the rules that make them safe.
 type SetChange struct {
 	planner
 	task       changeTask
@@ -105,25 +106,24 @@ type SetChange struct {
 	wakeAt     clock.Instant
 	requested  Mask // stores that the current task concerns
 	responded  Mask // those that have responded or timed out
-	updated    Mask // stores that responded to the current update: they applied it, or rejected it with Mismatch
-	progressed bool // some store applied the current update or raise
-	failed     bool
+	granted    Mask // those that have executed the request
+	mismatched Mask // those that have rejected it with Mismatch
 }
 
 // NewSetChange returns a SetChange that has sent nothing yet.
 func NewSetChange(cfg SetChangeConfig) *SetChange {
-	return &SetChange{planner: planner{survey: survey{cfg: &cfg}, health: changeHealth{hung: cfg.Hung}}, wakeAt: Never}
+	return &SetChange{planner: planner{survey: survey{cfg: &cfg}, health: changeHealth{hung: cfg.Hung}, mayOpenAt: Never}, wakeAt: Never}
 }
 
 // Settled reports whether the change has finished.
-func (c *SetChange) Settled() bool { return c.task == taskDone }
+func (c *SetChange) Settled() bool { return c.task == taskDone || c.task == taskFailed }
 
 // Responses returns the responses to the last survey.
 func (c *SetChange) Responses() []SetsResponse { return c.responses() }
 
 // Failed reports whether the change stopped because a store serves a set that does not belong
 // to it.
-func (c *SetChange) Failed() bool { return c.failed }
+func (c *SetChange) Failed() bool { return c.task == taskFailed }
 
 // Stage returns the stage that a quorum of each set has reached, as last seen.
 func (c *SetChange) Stage() ChangeStage { return c.stage }
@@ -146,7 +146,7 @@ func (c *SetChange) Behind() Mask { return c.behind() }
 // for them.
 func (c *SetChange) Remaining(now clock.Instant) time.Duration {
 	until := c.oldLeasesEnd()
-	if until == Never || c.mayOpen || c.task == taskDone {
+	if until == Never || c.mayOpen() || c.Settled() {
 		return 0
 	}
 	return max(until.Sub(now), 0)
@@ -155,12 +155,7 @@ func (c *SetChange) Remaining(now clock.Instant) time.Duration {
 // HasConflictingChange reports whether a store serves both the old set and the joint set of another change, which
 // is therefore in progress or was left unfinished.
 func (c *SetChange) HasConflictingChange() bool {
-	for i := range c.cfg.Old.N() {
-		if c.stages[i] == changeForeign && c.sets[i].Has(c.cfg.From) {
-			return true
-		}
-	}
-	return false
+	return MaskWhere(c.cfg.Old.N(), func(i int) bool { return c.stages[i] == changeForeign && c.sets[i].Has(c.cfg.From) }) != 0
 }
 
 // Calls returns and clears the calls to send now.
@@ -182,7 +177,7 @@ func (c *SetChange) Start(now clock.Instant) { c.perform(now, action{task: taskS
 // Wake handles the timers that are due. Stores that have not responded time out.
 func (c *SetChange) Wake(now clock.Instant) {
 	switch {
-	case now < c.wakeAt || c.task == taskDone:
+	case now < c.wakeAt || c.Settled():
 		return
 	case c.task == taskPause:
 		c.Start(now)
@@ -199,68 +194,52 @@ func (c *SetChange) OnResponse(now clock.Instant, store int, seq uint32, a Respo
 	if a.Outcome == Granted {
 		h.hung = h.hung.Without(store) // even if the response is too late to count
 	}
-	if !c.awaits(store, seq) {
+	outstanding := seq == c.seq && (c.requested &^ c.responded).Has(store)
+	if !outstanding || c.task == taskPause || c.Settled() {
 		return
 	}
 	if failedSlowly := a.Outcome != Granted && c.wakeAt.Sub(now) < c.callLimit()/2; failedSlowly {
 		h.hung = h.hung.With(store)
 	}
 	c.responded = c.responded.With(store)
-	if c.task == taskUpdate && (a.Outcome == Granted || a.Outcome == Mismatch) {
-		c.updated = c.updated.With(store)
-	}
-	if a.Outcome == Mismatch {
-		h.rejected = h.rejected.With(store)
-	}
-	if a.Outcome == Granted {
+	switch a.Outcome {
+	case Mismatch:
+		c.mismatched, h.rejected = c.mismatched.With(store), h.rejected.With(store)
+	case Granted:
+		c.granted = c.granted.With(store)
 		switch c.task {
 		case taskSurvey:
 			h.surveyed(store, a.Sets == c.sets[store] && !c.cfg.Bugs.has(BugDivergenceIgnored))
 			c.addResponse(store, a)
 		case taskUpdate:
-			c.progressed, c.wait.applied = true, c.wait.applied.With(store)
+			c.wait.applied = c.wait.applied.With(store)
 		case taskReadSteps:
 			c.tokens.onReading(c.cfg, store, a.Step)
 		case taskRaise:
-			c.tokens.raised, c.progressed = c.tokens.raised.With(store), true
+			c.tokens.raised = c.tokens.raised.With(store)
 		}
 	}
-	if c.heardEnough() {
+	// A survey that has a quorum does not wait for hung stores.
+	onlyHungRemain := c.responded|h.hung == c.requested
+	if c.responded == c.requested || (c.task == taskSurvey && onlyHungRemain && c.hasQuorum(c.usable())) {
 		c.next(now)
 	}
 }
 
-// awaits reports whether the current task is waiting for the response to a call.
-func (c *SetChange) awaits(store int, seq uint32) bool {
-	if c.task == taskDone || c.task == taskPause {
-		return false
-	}
-	return seq == c.seq && c.requested.Has(store) && !c.responded.Has(store)
-}
-
-// heardEnough reports whether the current task can end. A survey that has a quorum does not wait for hung stores.
-func (c *SetChange) heardEnough() bool {
-	if c.responded == c.requested {
-		return true
-	}
-	onlyHungRemain := c.responded|c.health.hung == c.requested
-	return c.task == taskSurvey && onlyHungRemain && c.hasQuorum(c.usable())
-}
-
 // next continues after the stores have responded or timed out.
 func (c *SetChange) next(now clock.Instant) {
-	switch {
+	switch failed := c.requested &^ (c.granted | c.mismatched); {
 	case c.task == taskSurvey:
 		c.nonce = newNonce(c.cfg.Nonce + c.seq + 1) // each task has its own seq
 		c.perform(now, c.afterSurvey(now))
 	case c.task == taskReadSteps:
 		c.perform(now, c.tokens.raise(c.cfg))
-	case c.task == taskUpdate && c.updated != c.requested: // some updates failed
+	case c.task == taskUpdate && failed != 0:
 		// Stores that applied the update are no longer failing. Those that fail twice in a row are skipped.
-		c.health.failing &^= c.updated &^ c.health.rejected
-		c.health.updateFailed(c.requested &^ c.updated)
+		c.health.failing &^= c.granted &^ c.health.rejected
+		c.health.updateFailed(failed)
 		c.Start(now)
-	case c.progressed:
+	case c.granted != 0: // the update or the raise has made progress
 		c.Start(now)
 	default:
 		c.perform(now, retryLater)
@@ -271,8 +250,8 @@ func (c *SetChange) next(now clock.Instant) {
 func (c *SetChange) perform(now clock.Instant, a action) {
 	c.task = a.task
 	switch a.task {
-	case taskDone:
-		c.wakeAt, c.failed = Never, a.failed
+	case taskDone, taskFailed:
+		c.wakeAt = Never
 		return
 	case taskPause:
 		c.wakeAt = now.Add(a.pause)
@@ -282,9 +261,7 @@ func (c *SetChange) perform(now clock.Instant, a action) {
 		c.begin(now)
 	}
 	c.requested = a.stores
-	c.responded = 0
-	c.updated = 0
-	c.progressed = false
+	c.responded, c.granted, c.mismatched = 0, 0, 0
 	c.wakeAt = now.Add(c.callLimit())
 	c.seq++
 	switch a.task {
@@ -296,10 +273,8 @@ func (c *SetChange) perform(now clock.Instant, a action) {
 	case taskReadSteps:
 		c.wakeAt = c.wakeAt.Add(c.cfg.ScanLimit)
 	}
-	for i := range c.cfg.Old.N() {
-		if a.stores.Has(i) {
-			c.calls = append(c.calls, Call{Store: i, Seq: c.seq, Req: c.request(i, &a)})
-		}
+	for i := range a.stores.All() {
+		c.calls = append(c.calls, Call{Store: i, Seq: c.seq, Req: c.request(i, &a)})
 	}
 }
 
@@ -319,7 +294,7 @@ func (c *SetChange) request(store int, a *action) Request {
 		r.Verb = ReadStep
 		r.withScan(c.cfg.ScanLimit)
 	case taskRaise:
-		r.Verb, r.Raise = Raise, c.tokens.request(store)
+		r.Verb, r.Raise = Raise, RaiseRequest{Quarantine: c.tokens.quarantinesOver[store], Step: c.tokens.oldStep, Ceiling: c.tokens.ceiling}
 	}
 	return r
 }

@@ -9,7 +9,7 @@ import "cmp"
 //
 // Before the opening, a quorum of the old stores therefore commits to the change, by recording a flag. An abandon needs
 // an old quorum of stores that either serve the old set or are uncommitted, which means at ChangeJoined without that flag
-// (rule 6 in set_change_rules.go). If missing stores leave this in doubt, it tries again later. A store is missing, or
+// (see "commit" in set_change_rules.go). If missing stores leave this in doubt, it tries again later. A store is missing, or
 // unusable, if it has not responded or cannot be updated.
 
 // abandon abandons a change, so that all stores serve only the old set again. It also abandons
@@ -18,7 +18,7 @@ import "cmp"
 //
 // Joint clients are no obstacle, because they have votes in an old quorum. If a store serves the new set and no quorum
 // serves the old one, the result is a conflict. While a quorum does serve the old set, such a store is restored like any
-// other. Rules 6 and 7 cover an opening that the survey does not show.
+// other. An opening that the survey does not show is ruled out by the commits, or by mayHideOpening.
 //
 // The old set is restored before the joint one is withdrawn, so that clients always have a set to
 // use, even if the abandon is interrupted.
@@ -42,11 +42,12 @@ func (s *survey) abandon(recorded bool) action {
 	switch {
 	case newSetOpened, tooManyForeign:
 		return conflict
-	case anyCommitted && !s.cfg.Old.Met(g.old|uncommitted|s.unusable): // no old quorum can be uncommitted (rule 6)
+	case anyCommitted && !s.cfg.Old.Met(g.old|uncommitted|s.unusable): // no old quorum can be uncommitted
 		return conflict
-	case !restored && s.mayHideOpening(g.empty|s.quarantined) && anyMayHaveCommitted: // rule 7
+	case !restored && s.mayHideOpening(g.empty|s.quarantined) && anyMayHaveCommitted:
+		// Data loss may have erased an opening, so every old store must show that it has not committed.
 		return retryLater
-	case anyCommitted && !s.cfg.Old.Met(g.old|uncommitted): // the missing stores decide rule 6
+	case anyCommitted && !s.cfg.Old.Met(g.old|uncommitted): // only the missing stores could complete an uncommitted quorum
 		return retryLater
 	case !restored && uncommitted != 0:
 		// The added stores come first, so that a run that opens the new set without committing
@@ -74,9 +75,9 @@ func (s *survey) abandon(recorded bool) action {
 // storesToRestore returns the stores that an abandon must update to goal, and the old stores that it
 // cannot update because they serve an unrelated set.
 func (s *survey) storesToRestore(goal Fingerprints) (toRestore, foreign Mask) {
-	for i := range s.cfg.Old.N() {
+	for i := range s.usable().All() {
 		inOld, sets := s.cfg.OldStores.Has(i), s.sets[i]
-		if s.unusable.Has(i) || sets == goal || sets.IsEmpty() {
+		if sets == goal || sets.IsEmpty() {
 			continue
 		}
 		inOtherChange := sets.Has(s.cfg.From) || (!inOld && s.isJointOfOtherChange(sets))
@@ -89,7 +90,8 @@ func (s *survey) storesToRestore(goal Fingerprints) (toRestore, foreign Mask) {
 	return toRestore, foreign
 }
 
-// restore makes stores serve sets, which include the old set. Old stores that have left it get a stamp first (rule 10).
+// restore makes stores serve sets, which include the old set. Old stores that have left it get a stamp first, so
+// that a delayed request cannot restore the old set during a later run ("stamped restore").
 func (s *survey) restore(stores Mask, sets Fingerprints) action {
 	if unstamped := stores & s.cfg.OldStores &^ s.groups().old &^ s.stamped(); unstamped != 0 && !s.cfg.Bugs.has(BugRestoreWithoutStamp) {
 		return s.stamp(unstamped, 0)
@@ -97,7 +99,7 @@ func (s *survey) restore(stores Mask, sets Fingerprints) action {
 	return update(stores, sets)
 }
 
-// mayHideOpening reports whether a quorum may have served the new set although no store shows that (rule 7).
+// mayHideOpening reports whether a quorum may have served the new set although no store shows that ("hidden opening").
 // lost holds the empty and the quarantined stores, which include every store that has lost the vote
 // of a valid lease. A store that has recovered looks like any other, so the tokens and values of the
 // new set are protected against one such store, unless the old set has no quorum without it anyway.

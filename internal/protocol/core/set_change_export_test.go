@@ -68,9 +68,17 @@ func (c *SetChange) WriteState(h *maphash.Hash, now clock.Instant, nonces *Nonce
 		if (raising || p.tokens.raised != 0) && p.tokens.readAt < o.since.Add(maxTTL) {
 			readTooEarly = readTooEarly.With(i)
 		}
-		o.since, o.after, o.nonce = age(o.since, true), age(o.after, o.nonce == 0), nonces.rename(o.nonce)
+		nonce := o.last.stamp().nonce()
+		o.since, o.after = age(o.since, true), age(o.after, nonce == 0)
+		if o.last != c.cfg.setsAt(ChangeOpened) { // of any other sets, only the nonce matters
+			o.last = withStamp(c.cfg.Joint, nonces.rename(nonce))
+		}
 	}
-	p.began, p.mayOpenAt = age(p.began, c.task == taskSurvey), age(p.mayOpenAt, p.mayOpen)
+	p.began = age(p.began, c.task == taskSurvey)
+	if p.mayOpen() {
+		p.mayOpenAt = age(p.mayOpenAt, true)
+	}
+	p.tokens.overdue = min(p.tokens.overdue, maxTTL).Truncate(maxTTL) // only whether it has reached MaxTTL matters
 	p.wait.updateAt = age(p.wait.updateAt, c.task == taskUpdate || p.wait.applied != 0)
 	p.cfg, p.nonce, p.wait.steady, p.tokens.readAt, p.tokens.oldStep, p.tokens.ceiling = nil, 0, 0, 0, 0, 0
 	if !raising {

@@ -1,6 +1,10 @@
 package core
 
-import "github.com/quorumlock/quorum/clock"
+import (
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
 
 // This file decides when a membership change may open the new set to clients, which is the step from ChangeJoined to
 // ChangeOpened. Its quorums need not intersect those of the old set. For example, if {a, b, c} becomes {c, d, e}, then d
@@ -9,7 +13,7 @@ import "github.com/quorumlock/quorum/clock"
 // An old quorum then commits, so that the change can no longer be abandoned.
 //
 // A stamp is a nonce in a store that makes delayed updates fail, and a commit is a flag in it. A high-water mark is a
-// store's upper bound of its tokens. The numbered rules are in set_change_rules.go.
+// store's upper bound of its tokens. Quoted names refer to the rules in set_change_rules.go.
 
 // prepareOpening returns the next step toward the opening. It waits until every lease of the old set has
 // ended, raises a quorum of the new set, has the values copied, and makes an old quorum commit.
@@ -25,29 +29,27 @@ func (c *planner) prepareOpening(now clock.Instant) action {
 		return c.advance(ChangeJoined)
 	case tooFewJoined:
 		return retryLater
-	case c.inheritedCommits() != 0: // rule 12
+	case c.inheritedCommits() != 0: // a delayed request of an earlier abandon could still undo them ("inherited commit")
 		return c.renewStamps(c.inheritedCommits())
-	case unstamped != 0 && (c.wait.needsStamps || !c.awaitsOldLeases(now)): // after the wait, or during it if rule 13 needs stamps
+	case unstamped != 0 && (c.wait.needsStamps || !c.awaitsOldLeases(now)):
+		// Stores get their stamps after the wait, or during it if only stamps can show that it is unbroken.
 		return c.stamp(unstamped, 0)
-	case unverified != 0: // the repeated update starts their wait (rule 15)
+	case unverified != 0: // only an update proves that all their shards reject the old set ("own update")
 		return update(unverified, c.cfg.setsAt(ChangeJoined))
-	case c.awaitsOldLeases(now):
-		return action{task: taskPause, pause: min(until.Sub(now), c.cfg.Request.MaxTTL/4)} // keeps the surveys recent; see rule 13
-	case c.cfg.New.Met(c.tokens.raised) && !c.copied:
+	case c.awaitsOldLeases(now): // the pauses are short, because a long gap between surveys restarts the wait
+		return action{task: taskPause, pause: min(until.Sub(now), c.cfg.Request.MaxTTL/4)}
+	case !c.cfg.New.Met(c.tokens.raised): // the raise follows this reading
+		if c.tokens.raised == 0 {
+			c.tokens.readAt = now
+		}
+		c.tokens.markReading = markReading{}
+		return action{task: taskReadSteps, stores: c.inStages(ChangeJoined, ChangeOpened)}
+	case !c.copied:
 		return c.delegate(WorkCopy, c.cfg.NewStores)
-	case c.cfg.New.Met(c.tokens.raised):
-		return c.commit()
-	}
-	c.tokens.beginReading(now)
-	return action{task: taskReadSteps, stores: c.inStages(ChangeJoined, ChangeOpened)}
-}
-
-// commit makes an old quorum commit to the change (rule 6).
-func (s *survey) commit() action {
-	if !s.cfg.Old.Met(s.inStages(ChangeJoined, ChangeOpened)) {
+	case !c.cfg.Old.Met(c.inStages(ChangeJoined, ChangeOpened)): // too few old stores can commit
 		return retryLater
 	}
-	return s.stamp(s.uncommitted()&s.cfg.OldStores, stampCommitted)
+	return c.stamp(c.uncommitted()&c.cfg.OldStores, stampCommitted)
 }
 
 // readyToOpen reports whether this run has completed all steps of prepareOpening, and the last survey
@@ -62,50 +64,39 @@ func (c *planner) awaitsOldLeases(now clock.Instant) bool {
 	return now < c.oldLeasesEnd() && !c.cfg.Bugs.has(BugChangeNoWait)
 }
 
-// oldLeasesEnd returns when an old quorum will have rejected the old set for MaxTTL, or Never (rules 2 and 16).
+// oldLeasesEnd returns when an old quorum will have rejected the old set for MaxTTL, or Never.
 func (c *planner) oldLeasesEnd() clock.Instant {
 	end, stores := Never, c.wait.joined&c.health.reachable
 	if commits := c.reliableCommits(); c.cfg.Old.Met(commits) && !c.cfg.Bugs.has(BugUncommittedWaitCounts) {
-		stores &= commits
+		stores &= commits // only a commit proves that no shard has served the old set ("committed wait")
 	}
 	// Find the store that completed an old quorum first, together with the stores that joined no later.
-	for i := range c.cfg.Old.N() {
-		var joinedByThen Mask
-		for j := range c.cfg.Old.N() {
-			if stores.Has(j) && c.wait.observed[j].since <= c.wait.observed[i].since {
-				joinedByThen = joinedByThen.With(j)
-			}
-		}
-		if stores.Has(i) && c.cfg.Old.Met(joinedByThen) {
-			end = min(end, c.wait.observed[i].since.Add(c.cfg.Request.MaxTTL))
+	for i := range stores.All() {
+		since := c.wait.observed[i].since
+		joinedByThen := stores & MaskWhere(c.cfg.Old.N(), func(j int) bool { return c.wait.observed[j].since <= since })
+		if c.cfg.Old.Met(joinedByThen) {
+			end = min(end, since.Add(c.cfg.Request.MaxTTL))
 		}
 	}
 	return end
 }
 
-// tokenRaise raises a quorum of the new set above the tokens of the old set (rule 4).
+// tokenRaise raises a quorum of the new set above the tokens of the old set.
 type tokenRaise struct {
-	oldStep         int64              // the highest high-water mark that an old store reported
-	ceiling         int64              // above the tokens of every store that was read
-	responded       Mask               // stores that reported their high-water mark in this round
-	overdue         bool               // an old store's quarantine period elapsed at least MaxTTL ago
-	oldVoting       Mask               // old stores that are not in quarantine
-	voting          Mask               // stores that are not in quarantine, or whose quarantine a raise may end
+	markReading
 	quarantinesOver [MaxMembers]string // the quarantine of each store, if its period had elapsed at the last reading
 	raised          Mask               // stores that have been raised
 	readAt          clock.Instant      // when the high-water marks were read for the first store in raised
 }
 
-func (t *tokenRaise) beginReading(now clock.Instant) {
-	if t.raised == 0 {
-		t.readAt = now
-	}
-	t.oldStep = 0
-	t.ceiling = 0
-	t.responded = 0
-	t.oldVoting = 0
-	t.voting = 0
-	t.overdue = false
+// markReading is one reading of the stores' high-water marks.
+type markReading struct {
+	responded Mask          // stores that reported their mark
+	voting    Mask          // stores that are not in quarantine, or whose quarantine a raise may end
+	oldVoting Mask          // old stores that are not in quarantine
+	oldStep   int64         // the highest mark of an old store
+	ceiling   int64         // above the tokens of every store that was read
+	overdue   time.Duration // the longest time since the quarantine period of an old store elapsed
 }
 
 // onReading records a store's high-water mark. A store in quarantine does not count toward the old quorum.
@@ -119,7 +110,7 @@ func (t *tokenRaise) onReading(cfg *SetChangeConfig, store int, s StepReading) {
 	t.responded, t.ceiling = t.responded.With(store), max(t.ceiling, s.DistinctBound())
 	if cfg.OldStores.Has(store) {
 		t.oldStep = max(t.oldStep, s.Step)
-		t.overdue = t.overdue || s.Overdue >= cfg.Request.MaxTTL
+		t.overdue = max(t.overdue, s.Overdue)
 	}
 	switch {
 	case s.Quarantine == "":
@@ -142,30 +133,20 @@ func (t *tokenRaise) raise(cfg *SetChangeConfig) action {
 		t.raised = cfg.NewStores
 		return action{task: taskSurvey}
 	}
-	stores := t.voting & cfg.NewStores &^ t.raised
-	if !cfg.Old.Met(t.oldVoting) {
-		stores = t.recoverable(cfg)
+	var stores Mask
+	unresponsive := cfg.OldStores &^ t.responded
+	switch {
+	case cfg.Old.Met(t.oldVoting):
+		stores = t.voting & cfg.NewStores &^ t.raised
+	case !cfg.Old.Met(t.voting):
+		// Ending the elapsed quarantines would not yield an old quorum.
+	case cfg.Old.Met(t.oldVoting|unresponsive) && t.overdue < cfg.Request.MaxTTL:
+		// Like a Recovery, the change waits another MaxTTL for stores that could complete a quorum.
+	default: // the change ends the quarantines itself, because there may be no joint client to do so
+		stores = t.voting & cfg.OldStores &^ t.oldVoting
 	}
 	if stores == 0 {
 		return retryLater
 	}
 	return action{task: taskRaise, stores: stores}
-}
-
-func (t *tokenRaise) request(store int) RaiseRequest {
-	return RaiseRequest{Quarantine: t.quarantinesOver[store], Step: t.oldStep, Ceiling: t.ceiling}
-}
-
-// recoverable returns the old stores whose quarantine the change must end itself to get an old
-// quorum, because there may be no joint client to do so. Like [Recovery], it waits another MaxTTL
-// for unresponsive stores that could complete a quorum.
-func (t *tokenRaise) recoverable(cfg *SetChangeConfig) Mask {
-	unresponsive := cfg.OldStores &^ t.responded
-	if !cfg.Old.Met(t.voting) { // ending the quarantines would not yield a quorum
-		return 0
-	}
-	if cfg.Old.Met(t.oldVoting|unresponsive) && !t.overdue {
-		return 0
-	}
-	return t.voting & cfg.OldStores &^ t.oldVoting
 }

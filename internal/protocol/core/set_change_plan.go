@@ -15,7 +15,7 @@ import (
 //
 // A store is "early" if it serves only the new set before that set is open, for example because a client of the new set
 // used it while it was empty. A stamp is a nonce in a store that makes delayed updates fail. A store commits by setting a
-// flag in it, which rules out abandoning the change. The numbered rules are in set_change_rules.go.
+// flag in it, which rules out abandoning the change. Quoted names refer to the rules in set_change_rules.go.
 
 // action is the next task of a [SetChange].
 type action struct {
@@ -24,13 +24,12 @@ type action struct {
 	sets   [MaxMembers]Fingerprints // for taskUpdate: the sets that each store should serve
 	work   ChangeWork               // for taskWork
 	pause  time.Duration            // for taskPause
-	failed bool                     // for taskDone
 }
 
 var (
 	retryLater = action{task: taskPause, pause: changePause}
 	finished   = action{task: taskDone}
-	conflict   = action{task: taskDone, failed: true}
+	conflict   = action{task: taskFailed}
 )
 
 // update makes stores serve sets, provided that they have not changed since the survey.
@@ -41,10 +40,8 @@ func update(stores Mask, sets Fingerprints) action {
 // updateEach is like update, with different sets for each store.
 func updateEach(stores Mask, sets func(store int) Fingerprints) action {
 	a := action{task: taskUpdate, stores: stores}
-	for i := range MaxMembers {
-		if stores.Has(i) {
-			a.sets[i] = sets(i)
-		}
+	for i := range stores.All() {
+		a.sets[i] = sets(i)
 	}
 	return a
 }
@@ -62,9 +59,11 @@ type planner struct {
 	initialized Mask          // added stores that vote
 	recorded    bool          // WorkRetire has been done
 	copied      bool          // a quorum of the new set has the values
-	mayOpen     bool          // the new set may be served
-	mayOpenAt   clock.Instant // when the last survey that showed this began
+	mayOpenAt   clock.Instant // when the last survey began that permits the new set to be served, or Never
 }
+
+// mayOpen reports whether stores may serve the new set.
+func (c *planner) mayOpen() bool { return c.mayOpenAt != Never }
 
 // changeHealth tracks the stores that a run must not wait for.
 type changeHealth struct {
@@ -78,7 +77,7 @@ type changeHealth struct {
 
 // surveyed records that a store has responded to a survey.
 func (h *changeHealth) surveyed(store int, unchanged bool) {
-	if h.rejected.Has(store) && unchanged { // no other run was first, so the shards of the store disagree (rule 17)
+	if h.rejected.Has(store) && unchanged { // no other run was first, so the shards of the store disagree
 		h.diverged = h.diverged.With(store)
 	}
 	h.rejected = h.rejected.Without(store)
@@ -92,7 +91,7 @@ func (h *changeHealth) updateFailed(stores Mask) {
 
 // hasQuorum reports whether stores are enough for the next step.
 func (c *planner) hasQuorum(stores Mask) bool {
-	enoughOld := c.mayOpen || c.cfg.Old.Met(stores)
+	enoughOld := c.mayOpen() || c.cfg.Old.Met(stores)
 	enoughNew := c.cfg.Until == ChangeOld || c.cfg.New.Met(stores)
 	return enoughOld && enoughNew
 }
@@ -105,7 +104,8 @@ func (c *planner) afterSurvey(now clock.Instant) action {
 	c.unusable |= h.stuck
 	h.reachable = c.usable()
 	if marksReadTooEarly := c.awaitsOldLeases(c.tokens.readAt); marksReadTooEarly && !c.cfg.Bugs.has(BugEarlyRaiseKept) {
-		c.tokens.raised, c.copied = 0, false // rule 5
+		// Clients of the old set may have issued tokens and written values since ("late raise").
+		c.tokens.raised, c.copied = 0, false
 	}
 	c.recognizeLateStores()
 	a := c.plan(now)
@@ -146,68 +146,65 @@ func (c *planner) plan(now clock.Instant) action {
 			return a
 		}
 	}
-	if stores := c.needReadmission(c.mayOpen); stores != 0 {
+	if stores := c.needReadmission(); stores != 0 {
 		return c.delegate(WorkReadmit, stores)
 	}
-	if c.mayOpen {
-		return c.planCompletion()
+	until := c.cfg.Until
+	if !c.mayOpen() { // move the clients from the old set to the joint one
+		switch {
+		case c.stage < ChangeJoining || (until <= ChangeJoining && c.stage == ChangeJoining):
+			return c.advance(ChangeJoining)
+		case c.stage < ChangeJoined || until <= ChangeJoined:
+			return c.advance(ChangeJoined)
+		}
+		return c.prepareOpening(now)
 	}
-	return c.planJoin(now)
-}
-
-// planJoin returns the next action while the new set may not be served yet.
-func (c *planner) planJoin(now clock.Instant) action {
-	switch until := c.cfg.Until; {
-	case c.stage < ChangeJoining || (until <= ChangeJoining && c.stage == ChangeJoining):
-		return c.advance(ChangeJoining)
-	case c.stage < ChangeJoined || until <= ChangeJoined:
-		return c.advance(ChangeJoined)
-	}
-	return c.prepareOpening(now)
-}
-
-// planCompletion returns the next action once the new set may be served.
-func (c *planner) planCompletion() action {
-	switch {
+	switch { // move them from the joint set to the new one
 	case c.stage < ChangeOpened || c.inStages(ChangeNone, ChangeJoined) != 0:
 		return c.advance(ChangeOpened)
 	case !c.recorded:
 		return c.delegate(WorkRetire, c.cfg.NewStores&c.groups().new)
-	case c.cfg.Until <= ChangeOpened && c.stage == ChangeOpened:
+	case until <= ChangeOpened && c.stage == ChangeOpened:
 		return finished
 	}
 	return c.advance(ChangeDone)
 }
 
-// decideOpening updates mayOpen. If the survey leaves that in doubt, an action is due that resolves it.
+// decideOpening grants or withdraws the permission to open the new set. If the survey leaves that in doubt,
+// an action is due that resolves it.
 func (c *planner) decideOpening(now clock.Instant) (a action, due bool) {
-	staysOpen := c.mayOpen && c.cfg.New.Met(c.groups().new)
-	if c.opened() || c.readyToOpen(now) || staysOpen {
-		c.mayOpen, c.mayOpenAt = true, c.began
-	} else if !c.cfg.recent(now, c.mayOpenAt) && !c.cfg.Bugs.has(BugPermissionKept) {
-		c.mayOpen = false // rule 14
-	}
+	staysOpen := c.mayOpen() && c.cfg.New.Met(c.groups().new)
 	switch {
-	case c.oldSetHasQuorum():
-		c.mayOpen = false
-		c.recorded = false
+	case c.oldSetHasQuorum(): // the change has not come that far, or was undone
+		c.mayOpenAt, c.recorded = Never, false
 		c.wait.joined = 0
-	case !c.mayOpen && c.unusableMayHideOpening():
-		return retryLater, true // the outcome depends on the unresponsive stores
+	case c.opened() || c.readyToOpen(now) || staysOpen:
+		c.mayOpenAt = c.began
+	case c.mayOpen() && (c.cfg.recent(now, c.mayOpenAt) || c.cfg.Bugs.has(BugPermissionKept)):
+		// The permission stands, because the change cannot have been reversed yet ("expiring permission").
+	default:
+		c.mayOpenAt = Never
+		if c.unusableMayHideOpening() {
+			return retryLater, true // the outcome depends on the unresponsive stores
+		}
 	}
-	// A store that seems to serve the new set too early is surveyed again (rule 9).
 	early := c.at(ChangeDone)
 	c.seenEarly &= early
-	if !c.mayOpen && early != c.seenEarly && !c.cfg.Bugs.has(BugNoSecondSurvey) {
+	if c.mayOpen() {
+		return action{}, false
+	}
+	if early != c.seenEarly && !c.cfg.Bugs.has(BugNoSecondSurvey) {
+		// The store may only seem early, because it was read after a concurrent run had finished ("second survey").
 		c.seenEarly = early
 		return action{task: taskSurvey}, true
 	}
-	if mayHaveBeenComplete := !c.oldSetHasQuorum() && early&c.cfg.OldStores != 0; mayHaveBeenComplete && !c.mayOpen {
-		// The other old stores commit before the early ones are reverted (rule 8).
-		if pending := c.cfg.OldStores & (c.uncommitted() | c.at(ChangeNone)); pending != 0 && !c.cfg.Bugs.has(BugCompletionErased) {
-			c.updateStage()
-			return c.stamp(pending, stampCommitted), true
-		}
+	mayHaveBeenComplete := !c.oldSetHasQuorum() && early&c.cfg.OldStores != 0
+	pending := c.cfg.OldStores & (c.uncommitted() | c.at(ChangeNone))
+	if mayHaveBeenComplete && pending != 0 && !c.cfg.Bugs.has(BugCompletionErased) {
+		// After data loss, only the early stores may show that the change was complete. The other old
+		// stores commit before those are reverted, so that no abandon can follow ("last evidence").
+		c.updateStage()
+		return c.stamp(pending, stampCommitted), true
 	}
 	return action{}, false
 }
@@ -224,7 +221,9 @@ func (s *survey) unusableMayHideOpening() bool {
 // change, or the new ones before it. No stage applies in that case.
 func (c *planner) readStage() {
 	old, open := c.oldSetHasQuorum(), c.cfg.New.Met(c.inStages(ChangeOpened, ChangeDone))
-	c.mayOpen = c.opened() && !old
+	if c.opened() && !old {
+		c.mayOpenAt = c.began
+	}
 	c.updateStage()
 	switch {
 	case old && open:
@@ -240,7 +239,7 @@ func (c *planner) updateStage() {
 	c.stage = ChangeNone
 	for s := ChangeOld; s <= ChangeDone; s++ {
 		reached := c.inStages(s, ChangeDone)
-		if c.cfg.metByBoth(reached) || (c.mayOpen && c.cfg.New.Met(reached)) {
+		if c.cfg.metByBoth(reached) || (c.mayOpen() && c.cfg.New.Met(reached)) {
 			c.stage = s
 		}
 	}
@@ -260,31 +259,28 @@ func (c *planner) advance(to ChangeStage) action {
 
 // updateToStage updates those of the stores that have not reached a stage. There may be none.
 func (c *planner) updateToStage(stores Mask, to ChangeStage) action {
-	var targets [MaxMembers]Fingerprints
-	var requested Mask
-	for i := range c.cfg.Old.N() {
-		goal := to
+	a := action{task: taskUpdate}
+	for i := range stores.All() {
+		from, goal := c.stages[i], to
 		if to == ChangeJoining && !c.cfg.OldStores.Has(i) {
 			goal = ChangeJoined // no client of the old set uses this store
 		}
-		from := c.stages[i]
-		early := from == ChangeDone && !c.mayOpen
+		early := from == ChangeDone && !c.mayOpen()
 		flagOutdated := from == ChangeDone && to == ChangeDone && c.sets[i] != c.target(to) // the behind flag must be set or cleared
-		needsUpdate := from < goal || early || flagOutdated
-		if !stores.Has(i) || !needsUpdate {
-			continue
-		}
-		target := c.target(goal)
 		steadyCommit := c.wait.steady.Has(i) && c.sets[i].Committed()
 		switch {
 		case early && c.cfg.OldStores.Has(i) && !c.oldSetHasQuorum():
-			target = c.stampFor(i, stampCommitted) // rule 8
+			a.sets[i] = c.stampFor(i, stampCommitted) // it may show that the change was complete ("last evidence")
 		case early:
-			target = c.target(ChangeJoined) // it served the new set too early; it must not serve the old one again
+			a.sets[i] = c.target(ChangeJoined) // it served the new set too early; it must not serve the old one again
+		case from >= goal && !flagOutdated:
+			continue
 		case goal == ChangeOpened && !steadyCommit && !c.cfg.Bugs.has(BugOpenWithoutStamp):
-			target = c.stampFor(i, stampCommitted) // rule 11
+			a.sets[i] = c.stampFor(i, stampCommitted) // first, so that a delayed opening fails in a later run ("stamped opening")
+		default:
+			a.sets[i] = c.target(goal)
 		}
-		targets[i], requested = target, requested.With(i)
+		a.stores = a.stores.With(i)
 	}
-	return action{task: taskUpdate, stores: requested, sets: targets}
+	return a
 }

@@ -9,7 +9,7 @@ import "github.com/quorumlock/quorum/clock"
 //
 // A stamp reveals both. It is a nonce that a store keeps with its sets, and that an update must match. A flag in it
 // records that the store has committed to the opening. "The wait" for a store is the MaxTTL for which it must have
-// rejected the old set before the opening. See rules 2 and 10 to 15 in set_change_rules.go.
+// rejected the old set before the opening. Quoted names refer to the rules in set_change_rules.go.
 //
 // Only usable stores count: those that responded, belong to the change and can be updated.
 //
@@ -33,7 +33,8 @@ func (s *survey) stampFor(store int, flags stamp) Fingerprints {
 	return withStamp(s.cfg.Joint, s.nonce|flags)
 }
 
-// inheritedCommits returns the old stores whose commit is older than this run (rule 12).
+// inheritedCommits returns the old stores whose commit is older than this run. An abandon may have
+// seen such a commit, and the request that undoes it may still arrive ("inherited commit").
 func (c *planner) inheritedCommits() Mask {
 	if c.cfg.Bugs.has(BugInheritedCommitCounts) {
 		return 0
@@ -75,7 +76,7 @@ type leaseWait struct {
 	needsStamps bool          // consecutive requests were too far apart to rule out a reversal without stamps
 }
 
-// observe updates since when each store has continuously rejected the old set, after a survey (rules 13 and 15).
+// observe updates since when each store has continuously rejected the old set, after a survey ("unbroken wait").
 // reachable holds the stores that responded to the survey before it.
 func (w *leaseWait) observe(now clock.Instant, s *survey, reachable Mask) {
 	joined := s.inStages(ChangeJoined, ChangeOpened) // stores that serve the new set too early do not count
@@ -84,11 +85,9 @@ func (w *leaseWait) observe(now clock.Instant, s *survey, reachable Mask) {
 	if updateIsStale && !s.cfg.Bugs.has(BugOldUpdateCounts) {
 		w.applied, w.needsStamps = 0, true
 	}
-	for i := range s.cfg.Old.N() {
-		if s.unusable.Has(i) {
-			continue
-		}
-		o, nonce := &w.observed[i], s.sets[i].stamp().nonce()
+	for i := range s.usable().All() {
+		o := &w.observed[i]
+		hadStamp, wasOpened := o.last.stamp().nonce() != 0, o.last == s.cfg.setsAt(ChangeOpened)
 		if o.first.IsEmpty() {
 			o.first = s.sets[i]
 		}
@@ -97,10 +96,10 @@ func (w *leaseWait) observe(now clock.Instant, s *survey, reachable Mask) {
 		case !joined.Has(i) || !w.joined.Has(i) || w.unverified.Has(i): // the wait has not begun
 			restart = true
 		case s.stages[i] == ChangeOpened:
-			// The wait continues.
-		case o.nonce != 0 && o.nonce == nonce: // it has kept its stamp
+			// The wait continues: the store has missed any reversal, or the run that opened it has waited.
+		case hadStamp && o.last.stamp().nonce() == s.sets[i].stamp().nonce(): // it has kept its stamp
 			w.steady = w.steady.With(i)
-		case (o.nonce != 0 || o.opened) && !s.cfg.Bugs.has(BugNewStampKeepsWait):
+		case (hadStamp || wasOpened) && !s.cfg.Bugs.has(BugNewStampKeepsWait):
 			restart = true // an abandon or a reversal may have restored the old set
 		case !s.cfg.recent(now, o.after) && !s.cfg.Bugs.has(BugSurveyGapKeepsWait):
 			restart, w.needsStamps = true, w.needsStamps || reachable.Has(i) // a reversal fits between the two surveys
@@ -108,12 +107,10 @@ func (w *leaseWait) observe(now clock.Instant, s *survey, reachable Mask) {
 		if restart {
 			o.since, w.unverified = now, w.unverified.Without(i)
 			if s.sets[i] == s.cfg.setsAt(ChangeJoined) && !w.applied.Has(i) && !s.cfg.Bugs.has(BugJoinNotRepeated) {
-				w.unverified = w.unverified.With(i)
+				w.unverified = w.unverified.With(i) // a survey shows only its first shard ("own update")
 			}
 		}
-		o.after = s.began
-		o.nonce = nonce
-		o.opened = s.stages[i] == ChangeOpened
+		o.last, o.after = s.sets[i], s.began
 	}
 	w.joined, w.applied = joined|w.joined&s.unusable, 0
 }
@@ -125,9 +122,8 @@ func (c *SetChangeConfig) recent(now, t clock.Instant) bool {
 
 // observation is the history of a store in this run.
 type observation struct {
-	first  Fingerprints  // the first sets that it was seen to serve
-	since  clock.Instant // if it has left the old set, it has rejected that set since then
-	after  clock.Instant // it was last read after then
-	nonce  stamp         // the nonce that it had at that reading, if any
-	opened bool          // it was at ChangeOpened at that reading
+	first Fingerprints  // the first sets that it was seen to serve
+	last  Fingerprints  // the latest
+	after clock.Instant // it was last read after then
+	since clock.Instant // if it has left the old set, it has rejected that set since then
 }

@@ -81,10 +81,8 @@ func (c *SetChangeConfig) stageOf(sets Fingerprints) ChangeStage {
 // responses returns a response for each store. That of an unusable store is zero.
 func (s *survey) responses() []SetsResponse {
 	responses := make([]SetsResponse, s.cfg.Old.N())
-	for i := range responses {
-		if !s.unusable.Has(i) {
-			responses[i] = SetsResponse{Responded: true, Sets: s.sets[i], Retired: s.retired.Has(i)}
-		}
+	for i := range s.usable().All() {
+		responses[i] = SetsResponse{Responded: true, Sets: s.sets[i], Retired: s.retired.Has(i)}
 	}
 	return responses
 }
@@ -101,13 +99,8 @@ func (s *survey) behind() Mask {
 }
 
 // where returns the usable stores that satisfy a condition.
-func (s *survey) where(condition func(store int) bool) (stores Mask) {
-	for i := range s.cfg.Old.N() {
-		if !s.unusable.Has(i) && condition(i) {
-			stores = stores.With(i)
-		}
-	}
-	return stores
+func (s *survey) where(condition func(store int) bool) Mask {
+	return MaskWhere(s.cfg.Old.N(), condition) &^ s.unusable
 }
 
 // inStages returns the usable stores whose stage is in the range [from, to].
@@ -150,10 +143,8 @@ func (s *survey) recognizeLateStores() {
 	if s.cfg.Old.Met(late) {
 		return
 	}
-	for i := range s.cfg.Old.N() {
-		if late.Has(i) {
-			s.stages[i] = ChangeOld
-		}
+	for i := range late.All() {
+		s.stages[i] = ChangeOld
 	}
 }
 

@@ -2,10 +2,13 @@ package core
 
 import "github.com/quorumlock/quorum/clock"
 
-// This file decides when a membership change hands work to its caller, and for which stores. The state machine only
-// updates the sets that stores serve and raises their tokens. Lock values and quarantines take other protocols. For
-// example, before the new set is opened to clients, Work returns WorkCopy, and the machine pauses until the caller has
-// copied the values and called WorkDone. The numbered rules are in set_change_rules.go.
+// A membership change needs more than its state machine can do, which only updates the sets that stores serve (accept
+// requests from) and raises their tokens. For example, when {a, b, c} becomes {c, d, e}, the lock values must be copied
+// to d and e before clients use the new set alone. The machine then pauses, Work returns WorkCopy, and the caller copies
+// the values and calls WorkDone. This file defines that exchange, and decides which stores need WorkInit and WorkReadmit.
+//
+// An added store is one that is only in the new set. Clients move by way of the joint set, which needs a quorum of both
+// sets. The new set is open once stores may serve it. [ChangeStage] lists the sets that a store serves at each stage.
 
 // ChangeWork is a part of a membership change that concerns more than the stores' records, and
 // that the caller of a [SetChange] therefore performs.
@@ -19,10 +22,9 @@ const (
 	// WorkCopy copies the values to the new set. Clients of the old set can no longer write, and
 	// clients of the new set cannot read yet.
 	WorkCopy
-	// WorkReadmit switches stores from the old set to the joint one after the new set has been opened,
-	// and quarantines them; see [Readmitting].
+	// WorkReadmit quarantines stores that have missed the change, and makes them serve the joint set.
 	WorkReadmit
-	// WorkRetire writes the retirement records of the sets that the change has taken out of use.
+	// WorkRetire records in the stores which sets the change has taken out of use.
 	WorkRetire
 )
 
@@ -39,17 +41,16 @@ func (c *SetChange) Work() (ChangeWork, Mask) {
 // Work must not wait for the others.
 func (c *SetChange) Usable() Mask { return c.usable() }
 
-// WorkDone resumes the change. succeeded holds the stores for which the work succeeded. A failed copy
-// is requested again, unless another SetChange has done it meanwhile.
+// WorkDone resumes the change. succeeded holds the stores for which the work succeeded.
 func (c *SetChange) WorkDone(now clock.Instant, succeeded Mask) {
 	switch c.work {
-	case WorkInit:
+	case WorkInit: // prepareAdded repeats it if the voting stores form no quorum
 		c.initTried, c.initialized = c.initTried|c.requested, c.initialized|succeeded
-	case WorkCopy:
+	case WorkCopy: // a failed copy is requested again, unless another run has done it meanwhile
 		c.copied = succeeded != 0
-	case WorkReadmit:
+	case WorkReadmit: // the change continues without the stores that failed
 		c.health.stuck |= c.requested &^ succeeded
-	case WorkRetire:
+	case WorkRetire: // the records only help clients to catch up, so a failure is ignored
 		c.recorded = true
 	}
 	c.Start(now)
@@ -60,40 +61,52 @@ func (s *survey) delegate(work ChangeWork, stores Mask) action {
 	return action{task: taskWork, work: work, stores: stores &^ s.unusable}
 }
 
-// prepareAdded returns the next action that makes the added stores ready for joint clients, if one is
-// due. The old stores accept the joint set only afterwards, because that makes clients move.
+// prepareAdded makes the added stores ready for clients of the joint set, and returns the next action if one is
+// due. It comes before any update of the old stores, because clients move as soon as those serve the joint set.
 func (c *planner) prepareAdded() (a action, due bool) {
 	usable := c.usable()
+	if !c.cfg.New.Met(usable) {
+		return retryLater, true // the new set may be mistyped, so no store is bound to it yet
+	}
+	// First, the added stores must serve the joint set.
 	added := usable &^ c.cfg.OldStores
-	switch join := c.updateToStage(added, ChangeJoining); {
-	case !c.cfg.New.Met(usable): // the new set may be mistyped, so no store is bound to it yet
-		return retryLater, true
-	case join.stores != 0:
+	if join := c.updateToStage(added, ChangeJoining); join.stores != 0 {
 		return join, true
-	case added&^c.initTried != 0:
-		return c.delegate(WorkInit, added&^c.initTried), true
-	case !c.cfg.New.Met(usable & (c.cfg.OldStores | c.initialized)): // too few stores vote, so WorkInit is repeated
-		c.initTried = c.initialized
+	}
+	// They are empty, and therefore in quarantine, which the caller ends.
+	if untried := added &^ c.initTried; untried != 0 {
+		return c.delegate(WorkInit, untried), true
+	}
+	if voting := usable & (c.cfg.OldStores | c.initialized); !c.cfg.New.Met(voting) {
+		c.initTried = c.initialized // the others are tried again after the pause
 		return retryLater, true
 	}
 	return action{}, false
 }
 
-// needReadmission returns the stores that need WorkReadmit (rule 3): those of the new set that serve only the
-// old set although the new set may be opened. If the change raises MaxTTL, a client of the old set may have
-// given a store too short a quarantine, so there are two more cases. After the opening, stores at ChangeJoining
-// are included. Before it, a single store that shows a commit or an opening suffices if the old set has no
-// quorum, because data loss may have erased the other evidence.
-func (s *survey) needReadmission(mayOpen bool) Mask {
-	// An added store that serves only the new set is no evidence, because a client may have bound it.
-	opening := s.at(ChangeOpened) | s.cfg.OldStores&(s.at(ChangeDone)|s.committed())
-	switch stores := s.cfg.NewStores; {
-	case s.cfg.Bugs.has(BugNoReadmission):
+// needReadmission returns the stores of the new set that must be quarantined again before they vote in it.
+//
+// For example, c has lost its data, and a client that knows only the old set was the first to reach it. That client has
+// ended the quarantine, perhaps without a quorum, so c may lack votes and tokens of the new set. The only sign is that c
+// serves the old set although the change is past it.
+func (c *planner) needReadmission() Mask {
+	if c.cfg.Bugs.has(BugNoReadmission) {
 		return 0
-	case s.cfg.RaisesMaxTTL && mayOpen:
-		return stores & s.inStages(ChangeOld, ChangeJoining)
-	case mayOpen, s.cfg.RaisesMaxTTL && !s.oldSetHasQuorum() && opening != 0:
-		return stores & s.at(ChangeOld)
+	}
+	outdated := c.cfg.NewStores & c.at(ChangeOld)
+	if c.mayOpen() {
+		if c.cfg.RaisesMaxTTL {
+			// A quarantine of the old MaxTTL is too short, so even a store that also serves the joint set is suspect.
+			outdated |= c.cfg.NewStores & c.at(ChangeJoining)
+		}
+		return outdated
+	}
+	// The new set is not known to be open, but data loss may have erased the proof. If it has the longer MaxTTL, its
+	// leases can outlast the store's quarantine, so one store that shows an opening or has committed to it is enough.
+	// An added store that serves only the new set does not count, because a client may have used it too early.
+	signsOfOpening := c.at(ChangeOpened) | c.cfg.OldStores&(c.at(ChangeDone)|c.committed())
+	if c.cfg.RaisesMaxTTL && signsOfOpening != 0 && !c.oldSetHasQuorum() {
+		return outdated
 	}
 	return 0
 }

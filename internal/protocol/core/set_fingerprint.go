@@ -113,7 +113,7 @@ func withBehindFlag(set Fingerprint) Fingerprints { return FingerprintsOf(set, ^
 func (s Fingerprints) HasBehindFlag() bool { return s.n == 2 && s.of[0] == ^s.of[1] }
 
 // A stamp consists of a nonce and the bit stampCommitted. An update that expects a stamp applies only while
-// the store has it, so a delayed update cannot affect a later run of the change; see rules 10 to 12 in
+// the store has it, so a delayed update cannot affect a later run of the change; see
 // set_change_rules.go. The zero stamp means that there is none.
 type stamp uint32
 

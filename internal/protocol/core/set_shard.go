@@ -9,7 +9,7 @@ package core
 // In general, a diverged shard is overwritten only if that admits no client that it now rejects, or if a quarantine or a
 // new wait for the store follows. "The wait" is the MaxTTL for which a store must have rejected the old set before the
 // new set is opened. A stamp is a nonce among the sets that shows that this wait was not interrupted, and a commit is a
-// flag in it that rules out abandoning the change. The numbered rules are in set_change_rules.go.
+// flag in it that rules out abandoning the change. The safety argument is in set_change_rules.go.
 
 // ShardAction is what a sharded store does with a shard that has rejected a [ServeRequest].
 type ShardAction uint8
@@ -43,7 +43,7 @@ func (r ServeRequest) ForShard(shard Fingerprints) ShardAction {
 	}
 	// The wait for the store continues, so a shard that may have served the old set must not get the stamp.
 	switch joined := shard.servesOnly(joint); {
-	case r.To.Committed(): // the store commits with its first stamp (rules 8 and 11), so no shard may be skipped
+	case r.To.Committed(): // the store commits with its first stamp, so no shard may be skipped
 		return updateIf(joined)
 	case joined && !shard.Committed(): // an uncommitted stamp would erase a shard's commit
 		return ShardUpdate
@@ -64,7 +64,7 @@ func (r ServeRequest) forShardWithoutStamps(shard Fingerprints) ShardAction {
 	leavesAllSets := !r.To.overlaps(r.From) // as in a readmission, which quarantines the store
 	switch {
 	case r.From.Len() == 2 && shard.Committed():
-		// For example, one run gave the shard's commit a new nonce (rule 12) while another opened the new set.
+		// For example, one run gave the shard's commit a new nonce while another opened the new set.
 		// The first shard shows that the opening was permitted, so this shard may serve the new set too.
 		return updateIf(shard.overlaps(r.From))
 	case onlyAddsSet && shardIsAhead:
