@@ -16,6 +16,10 @@ import (
 	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
+// This file lets an operator tell the stores what they cannot know themselves. An empty store may have lost votes, so it
+// is in quarantine, and three new servers would grant no lock for MaxTTL. Init surveys their records, and ends the
+// quarantines if none shows earlier use. ForceInit does so without that evidence, and Forgotten starts a quarantine.
+
 // Init prepares a set of stores and returns nil once locks can be acquired. Call it once, when you
 // provision new servers; concurrent calls are safe. Do not call it whenever a program starts, because
 // it can admit a second holder after all servers lose their data.
@@ -58,6 +62,7 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 		if s.IsNew() {
 			return b.initialize(ctx, stores)
 		}
+		// Either the set was in use, or an unreachable store may have been. Wait until a quorum votes.
 		if votes == nil { // later surveys find stores whose quarantines this call has ended
 			lookedNew = s.LooksNew()
 		}
@@ -82,7 +87,7 @@ func (b *backend) initIfNew(ctx context.Context, stores []string) error {
 			return failed
 		}
 		left := b.initLimit(latest) - time.Since(begin)
-		if left <= 0 || b != b.locker.backend() {
+		if moved := b != b.locker.backend(); left <= 0 || moved { // after a move, onCurrentSet repeats the call
 			return failed
 		}
 		b.quarantine.StartAll() // an elapsed quarantine must be ended by a client
@@ -201,22 +206,18 @@ func (b *backend) forceInit(ctx context.Context, stores []string) error {
 // initialize ends the quarantines of the named stores, or of all, immediately.
 func (b *backend) initialize(ctx context.Context, stores []string) error {
 	err := b.forStores(ctx, "init", stores, b.recovery.PrepareInit(ctx))
-	if err == nil {
-		_ = b.values.RestoreNew(ctx) // locks do not depend on it, and the next client resumes it
-		b.roster.Start()             // without numbers, a client of another deployment could adopt a store
-		b.roster.Wait(ctx)
-		b.reportAdvice()
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// reportAdvice reports the stores' warnings, which are easiest to act on before the first lock.
-func (b *backend) reportAdvice() {
-	if b.locker.reports.Observed() {
+	_ = b.values.RestoreNew(ctx) // locks do not depend on it, and the next client resumes it
+	b.roster.Start()             // without numbers, a client of another deployment could adopt a store
+	b.roster.Wait(ctx)
+	if b.locker.reports.Observed() { // the stores' warnings are easiest to act on before the first lock
 		for i, m := range b.set.members {
 			b.locker.reports.advise(m, &b.health[i])
 		}
 	}
+	return nil
 }
 
 // Used returns the stores that indicate that the set is not new, in which case [Locker.ForceInit]

@@ -11,7 +11,8 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
 
-// This file keeps values off stores that a crash would revert. Two rules do that:
+// This file keeps values off volatile stores, which a crash would revert. For example, two of three Redis servers without
+// an append-only file acknowledge that a job has completed, and a power failure makes it run again. Two rules prevent that:
 //
 //   - A write succeeds only if a durable store is among those that acknowledged it. That holds whichever
 //     stores respond, and suffices for safety, because a recovery never gives up the last copy of a value.

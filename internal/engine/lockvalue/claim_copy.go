@@ -109,19 +109,14 @@ func (s *Set) restoreInTurn(ctx context.Context, stop func() bool, abandon <-cha
 		if mayProceed := claimed.claim.awaitTurn(ctx, abandon); !mayProceed {
 			return errClaimed
 		}
-		v = s.surveyAfterWait(ctx, v)
+		// A client waits only for a copy that needs none of the stores that have failed in v. They may hang, so
+		// they are queried again only if a source has failed too.
+		sources := v.filter(v.complete)
+		s.refresh(ctx, v)
+		if slices.ContainsFunc(sources, func(i int) bool { return !v.complete(i) }) {
+			v = s.survey(ctx)
+		}
 	}
-}
-
-// surveyAfterWait returns a current survey. A client waits only for a copy that needs none of the stores that
-// have failed in v. They are therefore skipped, since they may hang, unless a source has failed too.
-func (s *Set) surveyAfterWait(ctx context.Context, v survey) survey {
-	sources := v.filter(v.complete)
-	s.refresh(ctx, v)
-	if slices.ContainsFunc(sources, func(i int) bool { return !v.complete(i) }) {
-		return s.survey(ctx)
-	}
-	return v
 }
 
 // runClaimed calls run, and releases the claim if the copy is unfinished.
@@ -151,11 +146,4 @@ func (r *restoration) task() string {
 	}
 	slices.Sort(targets)
 	return digest(targets)
-}
-
-// needsClaim reports whether the client must have the claim to copy a round's keys. If values may be lost,
-// every client copies, because the report of a loss depends on what each client has seen.
-func (r *restoration) needsClaim(pages round) bool {
-	short := len(pages.keys) <= concurrency && pages.last // copying so few keys takes no longer than claiming them
-	return r.covered && !short
 }

@@ -5,17 +5,18 @@ import (
 	"slices"
 )
 
+// A set that never had values looks like one that has lost them all, and should not report a loss. For example, A, B and
+// C are restarted one by one, and their only clients are hourly cron jobs. B loses its data before any client has marked
+// A as complete again, and C alone cannot prove that there were no values. A client that finds a store in quarantine
+// therefore records whether the set has any. That only suppresses the report, and never makes a store complete.
+
 // emptyCheck records whether the set had any values when a store was found in quarantine.
-//
-// A quarantine ends only when a client is running. With infrequent clients, such as cron jobs, the
-// next server of a rolling restart can therefore lose its data before the previous one is complete.
-// The remaining stores then do not cover the set, and cannot prove that it had no values. This
-// record can. It only suppresses the report of a loss, and never makes a store complete.
 type emptyCheck struct {
 	Server string `json:"server"` // a digest of Epoch.Server, because a restart can bring back an old record
 	Empty  bool   `json:"empty,omitempty"`
 }
 
+// checked reports whether a store has an emptyCheck for the current run of its server.
 func (v survey) checked(i int) bool {
 	return v.responded(i) && v[i].record.Check.Server == digest(v[i].Server)
 }

@@ -33,7 +33,7 @@ func (w *Worker) Inspect(ctx context.Context, stores []int, wait time.Duration) 
 	err := w.Restore(limited)
 	restoring := limited.Err() != nil
 	switch {
-	case restoring && w.set.Blocked(): // the attempt is only waiting for hung stores again
+	case restoring && w.set.blocked.Load(): // the attempt is only waiting for hung stores again
 		err, restoring = ErrBlocked, false
 	case err == nil || restoring:
 		err = ErrIncomplete

@@ -73,9 +73,9 @@ type Set struct {
 	Verify func(ctx context.Context, store int) error
 
 	chooseID sync.Once
-	id       string // identifies this client in a claim
-	blocked  atomic.Bool
-	noQuorum sync.Map // by index of a store; see RecoveredWithoutQuorum
+	id       string      // identifies this client in a claim
+	blocked  atomic.Bool // the latest attempt to restore values had to wait for unavailable stores
+	noQuorum sync.Map    // by index of a store; see RecoveredWithoutQuorum
 }
 
 // ErrUnsupported is returned by a [Store] whose server is not set up for values.
@@ -101,7 +101,7 @@ type survey []state
 func (v survey) responded(i int) bool { return v[i].err == nil }
 func (v survey) voting(i int) bool    { return v.responded(i) && !v[i].Quarantined }
 func (v survey) complete(i int) bool  { return v.voting(i) && v[i].complete }
-func (v survey) pending(i int) bool   { return v.voting(i) && !v[i].complete }
+func (v survey) pending(i int) bool   { return v.voting(i) && !v[i].complete } // ready to receive a copy
 
 // filter returns the indexes of the stores for which keep returns true.
 func (v survey) filter(keep func(int) bool) (stores []int) {

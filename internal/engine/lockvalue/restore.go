@@ -13,7 +13,8 @@ import (
 // unavailable, the copy waits. If A has lost its data too, the copy uses what C has and reports a possible loss.
 //
 // The copy saves its position in the target after each batch, so that even clients that run for only a second finish it
-// together.
+// together. A store is complete if it has every value that it ever acknowledged, and stores cover the set if they
+// intersect every quorum. The package comment explains why such stores have the newest version of every value.
 
 // ErrBlocked means that unavailable stores may have values that the others lack.
 var ErrBlocked = errors.New("values cannot be restored while other stores are unavailable; " +
@@ -44,16 +45,13 @@ func (s *Set) hadNoQuorum(store int) bool {
 	return ok
 }
 
-// Blocked reports whether the latest attempt to restore values had to wait for unavailable stores.
-func (s *Set) Blocked() bool { return s.blocked.Load() }
-
 // restoration is one attempt to complete the incomplete stores that have left quarantine.
 type restoration struct {
 	*Set
 	states  survey
 	targets []int
-	writers Quorum
-	covered bool // the complete stores covered the set when the attempt began
+	writers Quorum // the quorums that may have acknowledged a write
+	covered bool   // the complete stores covered the set when the attempt began
 
 	claim   *copyClaim // set by runClaimed
 	claimAt int        // the target that keeps the claim
@@ -109,22 +107,24 @@ func (r *restoration) anyStoreReturned(ctx context.Context) bool {
 	return slices.ContainsFunc(failed, retry.responded)
 }
 
-// run copies the values to the targets, one page of each source per round, and saves a checkpoint
-// after each batch; see [scan]. found is true once any store is known to have had a value.
+// run copies the values to the targets. Each round lists one page of every source and copies those keys in
+// batches; see [scan]. After each batch, it saves its position, and adopts that of a client that is further along.
 func (r *restoration) run(ctx context.Context, stop func() bool) error {
 	v := r.states
 	responding, sources := v.filter(v.responded), v.filter(v.responded)
 	if r.covered {
 		sources = v.filter(v.complete) // they have every acknowledged value
 	}
-	found := r.started()
+	found := r.started()        // some store is known to have had a value
 	copied := map[string]bool{} // sources may list a key in different rounds
 	at := r.sharedScan(scan{})
 	for {
 		number := at.Round
 		pages := r.listRound(ctx, v, sources, at)
 		found = found || slices.ContainsFunc(pages.keys, isUserKey)
-		needsClaim := r.needsClaim(pages)
+		// Copying a few keys takes no longer than claiming them. If values may be lost, every client copies,
+		// because the report of a loss depends on what each client has seen.
+		needsClaim := r.covered && (len(pages.keys) > concurrency || !pages.last)
 		keys := slices.DeleteFunc(pages.keys, func(key string) bool { return copied[key] })
 		for at.Round == number {
 			if needsClaim && !r.claim.held {
@@ -132,6 +132,7 @@ func (r *restoration) run(ctx context.Context, stop func() bool) error {
 					return err
 				}
 			}
+			// Skip the keys that the saved positions show as copied, and copy the next batch.
 			keys = r.remaining(keys)
 			if at.Digest == pages.digest {
 				keys = keysAfter(keys, at.After)
@@ -141,12 +142,17 @@ func (r *restoration) run(ctx context.Context, stop func() bool) error {
 			if len(batch) > 0 {
 				r.claim.latency = r.copyBatch(ctx, v, batch, r.targets)
 			}
-			if r.lostSource(responding) || !slices.ContainsFunc(r.targets, v.responded) {
+			lostSource := !slices.Equal(responding, v.filter(v.responded)) // any store may have the last copy of a value
+			if r.covered {
+				lostSource = !r.covers(r.writers, v.complete)
+			}
+			if lostSource || !slices.ContainsFunc(r.targets, v.responded) {
 				return errInterrupted
 			}
 			for _, key := range batch {
 				copied[key] = true
 			}
+
 			after := ""
 			switch {
 			case len(keys) == 0 && pages.last:
@@ -161,10 +167,14 @@ func (r *restoration) run(ctx context.Context, stop func() bool) error {
 			if found {
 				r.checkpoint(ctx, after, at)
 			} else if len(keys) == 0 {
-				r.skipEmptyPages(ctx, at)
+				// Save only the cursors. A saved round means that there are values, which a client could report as lost.
+				r.saveIn(ctx, r.targets, func(_ int, rec *record) {
+					if !rec.started() {
+						rec.Scan = scan{Cursors: at.Cursors}
+					}
+				})
 			}
-			found = found || r.started()
-			if found {
+			if found = found || r.started(); found {
 				at = r.sharedScan(at)
 			}
 			if stop() {
@@ -174,45 +184,20 @@ func (r *restoration) run(ctx context.Context, stop func() bool) error {
 	}
 }
 
-// lostSource reports whether a store that the restoration depends on has failed. responding lists the
-// stores that responded when it began.
-func (r *restoration) lostSource(responding []int) bool {
-	v := r.states
-	if r.covered {
-		return !r.covers(r.writers, v.complete)
-	}
-	return !slices.Equal(responding, v.filter(v.responded)) // any store may have the last copy of a value
-}
-
 // started reports whether a target has a checkpoint, which implies that there are values.
 func (r *restoration) started() bool {
 	return slices.ContainsFunc(r.targets, func(i int) bool { return r.progress(i).started() })
 }
 
-// skipEmptyPages saves a position that no value precedes. It omits the round, because a saved round
-// means that there are values, which a client could then report as lost.
-func (r *restoration) skipEmptyPages(ctx context.Context, at scan) {
-	r.states.each(r.targets, func(i int) error {
-		return r.save(ctx, i, func(rec *record) {
-			if !rec.started() {
-				rec.Scan = scan{Cursors: at.Cursors}
-			}
-		})
-	})
-}
-
 // checkpoint saves the progress in the targets. Concurrent clients share checkpoints, so that a slow
 // client skips what a faster one has copied.
 func (r *restoration) checkpoint(ctx context.Context, after string, at scan) {
-	r.states.each(r.targets, func(i int) error {
-		known := r.progress(i).Scan
-		return r.save(ctx, i, func(rec *record) {
-			if rec.Scan.equal(known) || !rec.Scan.ahead(at) {
-				rec.Scan = at
-			}
-			rec.After = max(rec.After, after)
-			rec.Uncovered = rec.Uncovered || !r.covered
-		})
+	r.saveIn(ctx, r.targets, func(i int, rec *record) {
+		if unchanged := rec.Scan.equal(r.progress(i).Scan); unchanged || !rec.Scan.ahead(at) {
+			rec.Scan = at
+		}
+		rec.After = max(rec.After, after)
+		rec.Uncovered = rec.Uncovered || !r.covered
 	})
 }
 
@@ -242,21 +227,23 @@ func (r *restoration) remaining(keys []string) (longest []string) {
 	return longest
 }
 
-// save edits a target's record. It fails if an earlier checkpoint has disappeared. It also renews the
-// claim, which therefore expires if the copy stops making progress.
-func (r *restoration) save(ctx context.Context, i int, edit func(*record)) (err error) {
-	r.states[i].record, err = updateRecord(ctx, r.Stores[i], func(rec *record) error {
-		rec.progress = rec.in(r.states[i].Epoch)
-		if known := r.progress(i); rec.After < known.After || (known.started() && !rec.started()) {
-			return errRestarted
-		}
-		edit(rec)
-		if r.claim != nil && i == r.claimAt && r.claim.held {
-			r.claim.put(rec, r.claim.latency)
-		}
-		return nil
+// saveIn edits the records of stores, and marks a store as failed if an earlier checkpoint has disappeared. It also
+// renews the claim, which therefore expires if the copy stops making progress.
+func (r *restoration) saveIn(ctx context.Context, stores []int, edit func(store int, rec *record)) {
+	r.states.each(stores, func(i int) (err error) {
+		r.states[i].record, err = updateRecord(ctx, r.Stores[i], func(rec *record) error {
+			rec.progress = rec.in(r.states[i].Epoch)
+			if known := r.progress(i); rec.After < known.After || (known.started() && !rec.started()) {
+				return errRestarted
+			}
+			edit(i, rec)
+			if r.claim != nil && i == r.claimAt && r.claim.held {
+				r.claim.put(rec, r.claim.latency)
+			}
+			return nil
+		})
+		return err
 	})
-	return err
 }
 
 // finish marks the targets as complete. A possible loss is reported first, so that no job runs
@@ -267,22 +254,13 @@ func (r *restoration) save(ctx context.Context, i int, edit func(*record)) (err 
 func (r *restoration) finish(ctx context.Context, found bool) error {
 	v := r.states
 	if loss := r.loss(ctx, found); loss != nil {
-		used := found || slices.ContainsFunc(v.filter(v.responded), r.showsUse)
-		noted := r.targets
-		if used {
+		if used := found || slices.ContainsFunc(v.filter(v.responded), r.showsUse); used {
 			r.ReportLoss(r.Stores[r.targets[0]].Name(), loss)
+			r.saveIn(ctx, r.targets, func(_ int, rec *record) { rec.LostAt = time.Now() })
 		} else {
-			noted = v.filter(func(i int) bool { return !v.complete(i) }) // for showsUse, when their quarantine ends
+			incomplete := v.filter(func(i int) bool { return !v.complete(i) }) // for showsUse, when their quarantine ends
+			r.saveIn(ctx, incomplete, func(_ int, rec *record) { rec.EmptyAt = time.Now() })
 		}
-		v.each(noted, func(i int) error {
-			return r.save(ctx, i, func(rec *record) {
-				if used {
-					rec.LostAt = time.Now()
-				} else {
-					rec.EmptyAt = time.Now()
-				}
-			})
-		})
 	}
 	r.markComplete(ctx, v, r.targets)
 	for _, i := range r.targets {
@@ -311,12 +289,12 @@ func (r *restoration) loss(ctx context.Context, found bool) error {
 	raised := func(i int) bool { return v.voting(i) && time.Since(v[i].record.RaisedAt) < r.MaxTTL }
 	switch {
 	case slices.ContainsFunc(r.targets, raised) && r.covers(r.writers, func(i int) bool { return v.complete(i) || raised(i) }):
-		return nil
+		return nil // the stores are incomplete only because a membership change has raised them
 	case !found && r.covers(r.writers, v.missesNothing):
-		return nil
+		return nil // there were no values to lose
 	case !found && slices.ContainsFunc(v.filter(v.responded), r.hadNoQuorum):
 		return errNothingLeft
-	case !found:
+	case !found: // no store has had to leave quarantine without a quorum, so the set is new
 		return nil
 	}
 	// Another client may have finished first and written the first values of a new set. If there
@@ -342,20 +320,12 @@ func (s *Set) markComplete(ctx context.Context, v survey, targets []int) {
 			return err
 		}
 		err := s.Stores[i].MarkComplete(ctx, v[i].Base)
-		if err == nil {
-			s.clearRecovery(ctx, i, v[i])
+		if err == nil && v[i].record.Check != (emptyCheck{}) { // the check must not apply to a later recovery
+			_, _ = updateRecord(ctx, s.Stores[i], func(rec *record) error {
+				rec.Check = emptyCheck{}
+				return nil
+			})
 		}
 		return err
 	})
-}
-
-// clearRecovery removes the [emptyCheck] of a store that has become complete, so that it is not applied to
-// a later recovery.
-func (s *Set) clearRecovery(ctx context.Context, i int, st state) {
-	if st.record.Check != (emptyCheck{}) {
-		_, _ = updateRecord(ctx, s.Stores[i], func(rec *record) error {
-			rec.Check = emptyCheck{}
-			return nil
-		})
-	}
 }

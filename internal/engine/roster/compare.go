@@ -8,8 +8,9 @@ import "slices"
 // another number for the other, they conflict, and probably belong to different deployments. A leaf is one store, and an
 // outsider is a leaf on the losing side of such conflicts.
 
-// view returns the page of a leaf, and the highest number for its name. Conflicting pages count only against an outsider.
-// It notes what the verdict is based on. While an earlier verdict accepts the leaf, the basis of that one remains.
+// view returns what a verdict on a leaf is based on: its page, the highest number that any page has for its name, and
+// whether it is an outsider. Conflicting pages count only against an outsider. view also notes that basis, so that
+// a late page can be compared with it, unless an earlier verdict already accepts the leaf.
 func (r *Round) view(i int) (own page, highest number, outsider bool) {
 	r.state.Lock()
 	defer r.state.Unlock()
@@ -28,21 +29,15 @@ func (r *Round) view(i int) (own page, highest number, outsider bool) {
 		l.own, l.highest = l.page.Own, highest
 		l.witnessed.Store(r.client.Set.IsQuorum(func(j int) bool { return r.leaves[j].page != nil || r.stores[j] == nil }))
 	}
-	if outsider && r.hasAllPages() { // without one, a member can tie with the outsider, and must still renew its leases
+	hasAllPages := true
+	for j := range r.leaves {
+		hasAllPages = hasAllPages && (r.leaves[j].page != nil || !r.leaves[j].takesPart)
+	}
+	if outsider && hasAllPages { // without one, a member can tie with the outsider, and must still renew its leases
 		r.known[i].Store(false)
 	}
 	l.judged = true
 	return *l.page, highest, outsider
-}
-
-// hasAllPages reports whether each store that takes part has been read. The caller holds the state's mutex.
-func (r *Round) hasAllPages() bool {
-	for i := range r.leaves {
-		if r.leaves[i].takesPart && r.leaves[i].page == nil {
-			return false
-		}
-	}
-	return true
 }
 
 // conflict reports whether each of two leaves knows another server under the other's name, or both claim

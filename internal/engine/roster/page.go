@@ -8,8 +8,8 @@ import (
 
 // This file defines what each store keeps so that clients can detect two servers that use one name. A server takes a
 // higher number whenever it starts without its data, and the other stores remember it. For example, a replacement for c
-// takes the number 9, so a client of the old server, which has 5, finds that it is outdated. The numbered rules are in
-// the package comment.
+// takes the number 9, so a client of the old server, which has 5, finds that it is outdated. The rules are in the
+// package comment.
 
 // number identifies the data of one server. The zero value precedes all others.
 type number struct {
@@ -39,7 +39,7 @@ type page struct {
 	// Quarantine is the one in which the other stores were to learn Own. As long as it lasts, the
 	// server has lost no data since.
 	Quarantine string `json:"quarantine,omitempty"`
-	// Superseded means that rule 2 applies, and that Own has not reached enough stores yet.
+	// Superseded means that the others had a higher number for its name, and that too few have learned Own since.
 	Superseded bool `json:"superseded,omitempty"`
 	// Disputed means that only a second server explains why this one was superseded. It remains
 	// set until the server votes again.

@@ -52,10 +52,10 @@ type leaf struct {
 	exam      *exam       // the latest
 	takesPart bool        // it is not known to lack values
 	page      *page       // nil until the store has been read
-	judged    bool
-	own       number // if judged: its number at the time
-	highest   number // if judged: the highest number that the others had for its name
-	announce  number // what the other stores may learn; zero until the rules have been applied
+	judged    bool        // a verdict on it has been based on the pages read so far
+	own       number      // if judged: its number at the time
+	highest   number      // if judged: the highest number that the others had for its name
+	announce  number      // what the other stores may learn; zero until the rules have been applied
 }
 
 // exam is one attempt to decide whether a store's grants count.
@@ -185,6 +185,7 @@ func (r *Round) examine(i int, e *exam, allowClose func()) {
 	}
 	<-r.enoughRead.Done() // the readings have timeouts
 	defer r.delayClose()()
+	// If this page has arrived late, the verdicts that it contradicts are revised first.
 	for j := range r.leaves {
 		if earlier := r.contradicted(j, i); earlier != nil && isVerdict(earlier.wait(r.ctx)) {
 			_ = r.examineAgain(j, earlier).wait(r.ctx) // a rejection overturns the round

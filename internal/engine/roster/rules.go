@@ -20,10 +20,11 @@ import (
 // pass that verdict to decide earlier, and the result is then ignored.
 func (r *Round) judge(i int, decide func(error)) error {
 	p, highest, outsider := r.view(i)
-	numbered := p.Name == r.names[i]
+	numbered := p.Name == r.names[i] // it has taken its number under this name
 	if !numbered && !outsider && slices.Contains(r.names, p.Name) {
 		return nil // the client lists a server of the set twice or under another's name, and counts it only once
 	}
+	// Usually the others know the server's own number, or none yet.
 	agreed := highest.isZero() || (numbered && p.Own == highest)
 	if agreed && !outsider && !p.Superseded && !p.Disputed {
 		decide(nil) // locks do not wait for a store's first number
@@ -32,6 +33,7 @@ func (r *Round) judge(i int, decide func(error)) error {
 			return nil
 		}
 	}
+	// The server needs a number, or the others disagree with it. Its record shows whether it has lost data.
 	record, err := r.readRecord(i)
 	if err != nil {
 		return err
@@ -60,6 +62,8 @@ func (r *Round) judge(i int, decide func(error)) error {
 	case p.Disputed && !quarantined:
 		_, _ = r.edit(i, p.Own, func(now *page) { now.Disputed = now.Superseded }) // a later round tries again
 	}
+	// Clients of the previous server need a whole quarantine to notice the new number, so one that began
+	// long before the others learn it starts again.
 	unannounced := quarantined && !highest.isZero() && highest.before(p.Own)
 	if p.Superseded || (unannounced && record.Left < r.client.Request.MaxTTL-r.roundLifetime()) {
 		if err := r.restartQuarantine(i, p.Own, record.Step); err != nil {
@@ -93,7 +97,7 @@ func (r *Round) isListedTwice(i int, record core.Response) bool {
 // after its last quarantine, and both are derived from the clock.
 func (r *Round) renumbered(i int, p page, highest number, step core.StepReading) page {
 	numbered, voting := p.Name == r.names[i], step.Quarantine == ""
-	if !highest.isZero() && (!numbered || p.Own.before(highest)) {
+	if !highest.isZero() && (!numbered || p.Own.before(highest)) { // the others know a later server under this name
 		keptItsData := step.Quarantine == p.Quarantine && p.Own.Time < highest.Time // a tie can be its own earlier number
 		if voting {
 			keptItsData = step.Base <= highest.Time

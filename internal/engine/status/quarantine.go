@@ -9,6 +9,11 @@ import (
 	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
+// This file estimates when quarantined stores will vote again. A store reports only the rest of its quarantine period,
+// but the client that ends the quarantine ([core.Recovery]) also depends on the other stores. For example, the period of
+// A has elapsed, but B is down and may have issued higher tokens, so A waits for up to another MaxTTL. Conversely, stores
+// that were never used need not wait at all.
+
 // RecordReader is the part of a store that reports its quarantine.
 type RecordReader interface {
 	fanout.Store
@@ -43,8 +48,10 @@ func (e Evaluator) ReadQuarantines(ctx context.Context, r core.Request, store fu
 			overdue[i] = a.Step.Overdue
 		}
 	}
-	e.addStuckTime(states, overdue)
-	e.skipUnused(states)
+	if !e.Set.Nested() { // each nested set has a separate rule
+		e.addStuckTime(states, overdue)
+		e.skipUnused(states)
+	}
 	return errs
 }
 
@@ -64,58 +71,29 @@ func (e Evaluator) readQuarantine(ctx context.Context, r core.Request, s RecordR
 	return unknown, nil
 }
 
-// addStuckTime accounts for elapsed quarantines that cannot end yet: either an unresponsive store
-// may have issued higher tokens, or a store has a configuration mismatch and the voting stores form no quorum;
-// see [core.Recovery]. overdue holds the time since each quarantine elapsed.
+// addStuckTime accounts for elapsed quarantines that cannot end yet. overdue holds the time since each elapsed.
 func (e Evaluator) addStuckTime(states []Store, overdue map[int]time.Duration) {
-	if e.Set.Nested() {
-		return // each nested set has a separate rule
-	}
-	var voting, failed core.Mask
-	others := false
-	for i, s := range states {
-		others = others || s.Mismatch
-		switch {
-		case s.Failed:
-			failed = failed.With(i)
-		case !s.Quarantine:
-			voting = voting.With(i)
-		}
-	}
-	if others && !e.Set.Rule.Met(voting) {
-		for i := range overdue {
-			states[i].QuarantineLeft = e.MaxTTL // at least
-		}
-		return
-	}
-	if e.Set.Rule.Met(voting) || !e.Set.Rule.Met(voting|failed) {
-		return
-	}
+	voting := core.MaskOf(states, func(s Store) bool { return !s.Failed && !s.Quarantine })
+	failed := core.MaskOf(states, func(s Store) bool { return s.Failed })
 	for i, since := range overdue {
-		states[i].QuarantineLeft = max(e.MaxTTL-since, 0)
+		switch {
+		case e.Set.Rule.Met(voting): // the quarantine can end now
+		case slices.ContainsFunc(states, func(s Store) bool { return s.Mismatch }): // clients of another set may hold locks
+			states[i].QuarantineLeft = e.MaxTTL // at least
+		case e.Set.Rule.Met(voting | failed): // an unresponsive store may have issued higher tokens
+			states[i].QuarantineLeft = max(e.MaxTTL-since, 0)
+		}
 	}
 }
 
-// skipUnused sets the remaining time to 0 if the stores were never used, so that the next
-// acquisition ends their quarantines; see [core.Recovery].
+// skipUnused sets the remaining time to 0 if the stores were never used, because the next acquisition then ends
+// their quarantines.
 func (e Evaluator) skipUnused(states []Store) {
-	if !e.TrustsUnused || e.Set.Nested() {
-		return
-	}
-	var unused core.Mask
-	for i, s := range states {
-		switch {
-		case s.Mismatch:
-			return // clients of the other set may also have used the remaining stores
-		case s.Failed: // it provides no evidence
-		case s.Unused:
-			unused = unused.With(i)
-		default:
-			return // it may have granted votes
-		}
-	}
-	for i := range states {
-		if e.Set.Rule.Met(unused) && unused.Has(i) {
+	// Clients of another set may also have used the remaining stores. Any other failure provides no evidence.
+	mayShowUse := func(s Store) bool { return s.Mismatch || (!s.Failed && !s.Unused) }
+	unused := core.MaskOf(states, func(s Store) bool { return !s.Failed && s.Unused })
+	if e.TrustsUnused && !slices.ContainsFunc(states, mayShowUse) && e.Set.Rule.Met(unused) {
+		for i := range unused.All() {
 			states[i].QuarantineLeft = 0
 		}
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
+// No single store knows which locks are held. For example, A lists a key that has only a leftover vote there, and omits
+// one that is held in B and C. A search therefore lists the keys of every store, and inspects each key once in all stores.
+
 // Search collects the keys that have a holder in any store. T describes one key.
 type Search[T any] struct {
 	Limit  int     // if positive, the search stops once it has found more keys than this

@@ -60,7 +60,7 @@ func (e Evicted) BeforeAdd(h History, tick string) Evicted {
 	}
 	for _, text := range h.evicts(tick) {
 		if direction(append([]string{tick}, h.List()...), text) == 0 {
-			continue
+			continue // its series is not ordered, so it gets a receipt
 		}
 		extended := append(slices.Clone(ranges), nameRange{parseName(text), parseName(text), true})
 		if extended, exact := compact(extended, retained, maxRanges-1); exact { // an unrecorded range must not displace a series
@@ -118,6 +118,7 @@ func compact(ranges []nameRange, retained []string, limit int) (_ []nameRange, e
 			decides[r] = 1
 		}
 	}
+	// Ranges that decide nothing come first, and those of one series are adjacent. Only neighbors are merged.
 	slices.SortFunc(ranges, func(a, b nameRange) int {
 		first, _ := locate(a.first.text)
 		second, _ := locate(b.first.text)
@@ -137,10 +138,10 @@ func compact(ranges []nameRange, retained []string, limit int) (_ []nameRange, e
 		best, lowest := 0, math.MaxInt
 		for i := range len(ranges) - 1 {
 			from, to := ranges[i].last, ranges[i+1].first
-			cost := len(retained) + 1
+			cost := len(retained) + 1      // different series are merged last
 			if decides[ranges[i+1]] == 0 { // and neither does its predecessor
 				cost = 0
-			} else if ranges[i].within(to) && ranges[i+1].within(to) {
+			} else if ranges[i].within(to) && ranges[i+1].within(to) { // the cost is the number of retained ticks in the gap
 				gap := sorted[min(rank(from), rank(to)):rank(to)]
 				cost = len(slices.DeleteFunc(slices.Clone(gap), func(n name) bool { return !sameSeries(n, to) }))
 			}

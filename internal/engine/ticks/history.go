@@ -8,8 +8,10 @@
 package ticks
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 const (
@@ -18,6 +20,16 @@ const (
 	// maxHistory is the size in bytes to which a history is trimmed. It is part of the stored format.
 	maxHistory = 4096
 )
+
+// CheckName returns an error if tick cannot be stored in a [History].
+func CheckName(tick string) error {
+	fits := tick != "" && len(tick) <= MaxName
+	isLine := utf8.ValidString(tick) && !strings.ContainsAny(tick, "\r\n")
+	if !fits || !isLine || strings.TrimSpace(tick) != tick {
+		return fmt.Errorf("tick %q must be a single line of 1 to %d bytes of UTF-8, without leading or trailing whitespace", tick, MaxName)
+	}
+	return nil
+}
 
 // History lists completed ticks, one per line, most recent first.
 type History string

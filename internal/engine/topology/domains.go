@@ -13,11 +13,37 @@ import (
 // CheckDomains returns an error if a failure domain that is not in allowed can form or block a
 // quorum. It records the allowed ones for [Set.Risks], and must be called before s is shared.
 func (s *Set) CheckDomains(allowed []string) error {
-	for _, r := range s.domainRisks() {
-		if !slices.Contains(allowed, r.label) {
-			return fmt.Errorf("%s; distribute the stores across more domains, or accept the risk with AllowDomain", r.text)
+	stores := map[string][]int{}
+	for i, leaf := range s.Leaves {
+		for _, label := range leaf.domains {
+			stores[label] = append(stores[label], i)
 		}
-		s.risks = append(s.risks, r.text)
+	}
+	for _, label := range slices.Sorted(maps.Keys(stores)) {
+		inside := stores[label]
+		blocks := !s.IsQuorum(func(i int) bool { return !slices.Contains(inside, i) })
+		decides := s.IsQuorum(func(i int) bool { return slices.Contains(inside, i) })
+		// If one of its stores has the same power, the risk is inherent in the chosen strategy: any store
+		// blocks Unanimous, and a large weight is deliberate.
+		for _, one := range inside {
+			blocks = blocks && s.IsQuorum(func(i int) bool { return i != one })
+			decides = decides && !s.IsQuorum(func(i int) bool { return i == one })
+		}
+		var risk string
+		switch {
+		case decides:
+			risk = fmt.Sprintf("the %d stores in domain %q form a quorum by themselves: "+
+				"if they all lose their data, held locks are lost", len(inside), label)
+		case blocks:
+			risk = fmt.Sprintf("without the %d stores in domain %q there is no quorum: "+
+				"if they all fail, no lock can be acquired", len(inside), label)
+		default:
+			continue
+		}
+		if !slices.Contains(allowed, label) {
+			return fmt.Errorf("%s; distribute the stores across more domains, or accept the risk with AllowDomain", risk)
+		}
+		s.risks = append(s.risks, risk)
 	}
 	return nil
 }
@@ -28,43 +54,6 @@ func (s *Set) Risks() []string {
 	for _, m := range s.Members {
 		if m.Set != nil {
 			risks = append(risks, m.Set.Risks()...)
-		}
-	}
-	return risks
-}
-
-// domainRisk is a failure domain that can form or block a quorum by itself.
-type domainRisk struct {
-	label string
-	text  string // the consequence of its failure
-}
-
-// domainRisks returns the domains that can form or block a quorum. It omits a domain if one of its
-// stores has the same power, because that is inherent in the chosen strategy: any store blocks
-// Unanimous, and a large weight is deliberate.
-func (s *Set) domainRisks() []domainRisk {
-	stores := map[string][]int{}
-	for i, leaf := range s.Leaves {
-		for _, label := range leaf.domains {
-			stores[label] = append(stores[label], i)
-		}
-	}
-	var risks []domainRisk
-	for _, label := range slices.Sorted(maps.Keys(stores)) {
-		inside := stores[label]
-		blocks := !s.IsQuorum(func(i int) bool { return !slices.Contains(inside, i) })
-		decides := s.IsQuorum(func(i int) bool { return slices.Contains(inside, i) })
-		for _, one := range inside {
-			blocks = blocks && s.IsQuorum(func(i int) bool { return i != one })
-			decides = decides && !s.IsQuorum(func(i int) bool { return i == one })
-		}
-		switch {
-		case decides:
-			risks = append(risks, domainRisk{label, fmt.Sprintf("the %d stores in domain %q form a quorum by themselves: "+
-				"if they all lose their data, held locks are lost", len(inside), label)})
-		case blocks:
-			risks = append(risks, domainRisk{label, fmt.Sprintf("without the %d stores in domain %q there is no quorum: "+
-				"if they all fail, no lock can be acquired", len(inside), label)})
 		}
 	}
 	return risks

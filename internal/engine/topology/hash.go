@@ -47,10 +47,15 @@ func (s *Set) Describe() string {
 			parts = append(parts, fmt.Sprintf("%q", m.Name))
 		}
 	}
+	return s.describe(s.strategy, parts)
+}
+
+// describe is like Describe for the given strategy and descriptions of members, which it may reorder.
+func (s *Set) describe(strategy string, parts []string) string {
 	if !s.ordered {
 		slices.Sort(parts)
 	}
-	return s.strategy + "(" + strings.Join(parts, " ") + ")"
+	return strategy + "(" + strings.Join(parts, " ") + ")"
 }
 
 // Ranking returns the order in which members are queried for a key, sorted by cost and then by a
@@ -71,19 +76,11 @@ func (s *Set) Ranking(key string) core.Ranking {
 }
 
 // Preferred returns the members that only a costlier one can replace in a quorum.
-func (s *Set) Preferred() (preferred core.Mask) {
-	for i, m := range s.Members {
-		var asCheap core.Mask
-		for j, other := range s.Members {
-			if j != i && other.Cost <= m.Cost {
-				asCheap = asCheap.With(j)
-			}
-		}
-		if !s.Rule.Met(asCheap) && s.Rule.Met(core.Full(len(s.Members)).Without(i)) {
-			preferred = preferred.With(i)
-		}
-	}
-	return preferred
+func (s *Set) Preferred() core.Mask {
+	return core.MaskWhere(len(s.Members), func(i int) bool {
+		asCheap := core.MaskOf(s.Members, func(m Member) bool { return m.Cost <= s.Members[i].Cost })
+		return !s.Rule.Met(asCheap.Without(i)) && s.Rule.Met(core.Full(len(s.Members)).Without(i))
+	})
 }
 
 // Rank returns the hash by which [Set.Ranking] sorts a member.

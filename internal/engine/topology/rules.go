@@ -9,6 +9,9 @@ import (
 	"github.com/quorumlock/quorum/internal/protocol/core"
 )
 
+// This file has the strategies that do not just count votes. For example, with the weights 2, 1, 1 and 1, the first
+// store and any other are a quorum, so every client must know which store is the first, however it lists them.
+
 // NamedRule defines quorums by the names or domains of the members rather than their positions. Only
 // the result of Bind is usable. Its string is independent of the order of the members, so that all
 // clients compute the same fingerprint.

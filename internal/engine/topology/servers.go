@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -16,11 +17,7 @@ type Servers struct {
 
 // NewServers returns the Servers of a set with n members.
 func NewServers(n int) *Servers {
-	duplicates := make([]int, n)
-	for i := range duplicates {
-		duplicates[i] = -1
-	}
-	return &Servers{byMember: make([]string, n), duplicateOf: duplicates}
+	return &Servers{byMember: make([]string, n), duplicateOf: slices.Repeat([]int{-1}, n)}
 }
 
 // Register records the server that responded for member i. It returns the member that i
@@ -54,13 +51,8 @@ func (x *Servers) Register(i int, server string) (of int) {
 func (x *Servers) All() string {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	var out []string
-	for _, s := range x.byMember {
-		if s != "" {
-			out = append(out, s)
-		}
-	}
-	return strings.Join(out, ",")
+	known := slices.DeleteFunc(slices.Clone(x.byMember), func(s string) bool { return s == "" })
+	return strings.Join(known, ",")
 }
 
 // shareServer reports whether two lists of server IDs have one in common.

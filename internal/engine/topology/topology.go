@@ -109,13 +109,14 @@ func (s *Set) tabulate(strategy Strategy) (err error) {
 
 // names returns the names of some members as {a, b}.
 func (s *Set) names(members core.Mask) string {
-	var names []string
-	for i, m := range s.Members {
-		if members.Has(i) {
-			names = append(names, m.Name)
-		}
+	return "{" + strings.Join(s.memberNames(members), ", ") + "}"
+}
+
+func (s *Set) memberNames(members core.Mask) (names []string) {
+	for i := range members.All() {
+		names = append(names, s.Members[i].Name)
 	}
-	return "{" + strings.Join(names, ", ") + "}"
+	return names
 }
 
 // Nested reports whether a member is itself a set.
@@ -133,20 +134,13 @@ func (s *Set) isQuorum(has func(int) bool, offset int) bool { return s.Rule.Met(
 // CountMembers returns the number of members that vote if the leaves that satisfy has do.
 func (s *Set) CountMembers(has func(leaf int) bool) int { return s.voting(has, 0).Len() }
 
-func (s *Set) voting(has func(int) bool, offset int) (votes core.Mask) {
-	for i, m := range s.Members {
-		leaf := offset + s.first[i]
-		var voted bool
-		if m.Set == nil {
-			voted = has(leaf)
-		} else {
-			voted = m.Set.isQuorum(has, leaf)
+func (s *Set) voting(has func(int) bool, offset int) core.Mask {
+	return core.MaskWhere(len(s.Members), func(i int) bool {
+		if nested := s.Members[i].Set; nested != nil {
+			return nested.isQuorum(has, offset+s.first[i])
 		}
-		if voted {
-			votes = votes.With(i)
-		}
-	}
-	return votes
+		return has(offset + s.first[i])
+	})
 }
 
 // Within maps s onto joint, a flat set that contains all its leaves by name. It returns the

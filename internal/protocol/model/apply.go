@@ -57,7 +57,9 @@ func (c *call) execute() core.Response {
 	if req.MaxTTL <= 0 {
 		return invalid(fmt.Sprintf("MaxTTL %v is not positive", req.MaxTTL))
 	}
-	rec.enroll(req.Set)
+	if rec.Serving == 0 { // the first request binds the store to its set
+		rec.Serves[0], rec.Serving = req.Set, 1
+	}
 	rec.settle(req.MaxTTL, now)
 	switch req.Verb {
 	case core.ReadStep:
@@ -104,6 +106,7 @@ func (c *call) settle(maxTTL time.Duration) {
 func (c *call) outOfRange() string {
 	r := &c.req
 	maxFloor := min(max(c.now.step()<<core.StepBits, c.rec.Base)+core.FloorReach, core.TokenLimit-1)
+	validQueueFields := r.Ticket >= 0 && 0 < r.Keep && r.Keep <= core.KeepMax && 0 < r.Claim && r.Claim <= r.TTL
 	switch {
 	case r.TTL <= 0 || r.TTL > r.MaxTTL:
 		return fmt.Sprintf("TTL %v is not between 0 and MaxTTL %v", r.TTL, r.MaxTTL)
@@ -112,24 +115,19 @@ func (c *call) outOfRange() string {
 	case r.Verb != core.Acquire:
 	case r.Kind == core.Repair && r.Floor == 0:
 		return "a repair requires a token"
-	case r.Wait.Queued() && !validQueueFields(r):
+	case r.Wait.Queued() && !validQueueFields:
 		return fmt.Sprintf("invalid queue request: ticket %d must not be negative, keep %v must be in (0, %v], and claim %v must be in (0, TTL %v]",
 			r.Ticket, r.Keep, core.KeepMax, r.Claim, r.TTL)
 	}
 	return ""
 }
 
-func validQueueFields(r *core.Request) bool {
-	keepInRange := 0 < r.Keep && r.Keep <= core.KeepMax
-	claimInRange := 0 < r.Claim && r.Claim <= r.TTL
-	return r.Ticket >= 0 && keepInRange && claimInRange
-}
-
 func (c *call) acquire() core.Response {
 	r := &c.req
 	own := c.state.vote(r.Owner.ID)
+	keepsToken := r.Kind == core.Repair || (r.Kind == core.Convert && r.Mode != core.Exclusive)
 	switch {
-	case c.rec.Standing == Quarantined && c.needsNewToken():
+	case c.rec.Standing == Quarantined && !keepsToken: // such a store issues no tokens, but serves all other requests
 		a := c.reject(core.Quarantined)
 		a.Left = c.rec.quarantineRemaining(c.now)
 		return a
@@ -152,18 +150,6 @@ func (c *call) acquire() core.Response {
 		return c.wait(own)
 	}
 	return c.grantNew(own, r.Mode)
-}
-
-// needsNewToken reports whether the request needs a new token. A store in quarantine rejects such
-// requests but serves all others.
-func (c *call) needsNewToken() bool {
-	switch c.req.Kind {
-	case core.Repair:
-		return false
-	case core.Convert:
-		return c.req.Mode == core.Exclusive
-	}
-	return true
 }
 
 // grantNew grants a new vote if no other owner holds or is waiting for the key.
@@ -275,10 +261,7 @@ func (c *call) release() core.Response {
 // nextToken returns the token for a new vote. Each writer gets a new one. Readers share a
 // token until the next writer comes, and the first reader after a writer gets a new one.
 func (c *call) nextToken(mode core.Mode) int64 {
-	counter := c.state.Counter
-	if !c.state.Known {
-		counter = c.rec.firstToken()
-	}
+	counter := c.counter()
 	if mode == core.Exclusive || c.state.Writer {
 		return max(counter+1, c.req.Floor, c.rec.Base+1)
 	}

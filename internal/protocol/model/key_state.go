@@ -133,7 +133,8 @@ func (k *KeyState) settle(rec *Record, maxTTL time.Duration, now Time) {
 	k.Tombs = slices.DeleteFunc(k.Tombs, func(t Tombstone) bool { return t.Until <= now })
 	k.Forced = slices.DeleteFunc(k.Forced, func(f Forced) bool { return f.Until <= now })
 	k.Queue = slices.DeleteFunc(k.Queue, func(e Entry) bool { return e.Until <= now })
-	if k.Known && k.counterObsolete(rec, now) {
+	// Tokens still increase without the counter, because the key then starts at the record's first token.
+	if k.Known && !k.inUse() && now >= k.Keep && k.Counter < rec.firstToken() {
 		k.Known = false
 		k.Counter, k.Writer = 0, false
 		k.Keep = 0
@@ -143,12 +144,6 @@ func (k *KeyState) settle(rec *Record, maxTTL time.Duration, now Time) {
 
 // inUse reports whether the key has a holder or a waiter.
 func (k *KeyState) inUse() bool { return len(k.Votes) > 0 || len(k.Queue) > 0 }
-
-// counterObsolete reports whether the counter may be dropped. Tokens still increase afterward,
-// because a key without a counter starts at the record's first token.
-func (k *KeyState) counterObsolete(rec *Record, now Time) bool {
-	return !k.inUse() && now >= k.Keep && k.Counter < rec.firstToken()
-}
 
 // capExpiries caps expiries at limit. Tombstones are capped at tombstoneLimit, because they last
 // for MaxTTL plus a call timeout, which is at most another MaxTTL.

@@ -102,13 +102,6 @@ func (r *Record) hasSet(set uint64) bool { return slices.Contains(r.Serves[:r.Se
 // or not bound yet.
 func (r *Record) Admits(set uint64) bool { return r.Serving == 0 || r.hasSet(set) }
 
-// enroll binds the store to the set of its first request.
-func (r *Record) enroll(set uint64) {
-	if r.Serving == 0 {
-		r.Serves[0], r.Serving = set, 1
-	}
-}
-
 // firstToken returns the first token of the current step, where a key without a counter starts.
 func (r *Record) firstToken() int64 { return r.Step << core.StepBits }
 

@@ -1,5 +1,8 @@
 // Package register implements the protocol for lock values. Like those of package core, its state machine has
 // no side effects. Package internal/engine/lockvalue sends its calls.
+//
+// A holder that has lost its lock must not overwrite the value of the next one. For example, A pauses with token 5, and
+// B acquires the lock with token 6 and reads the value. B writes it back under token 6, so a quorum rejects A's write.
 package register
 
 import (
@@ -66,6 +69,7 @@ type Register struct {
 	readUntilSettled bool // see ReadUntilSettled
 }
 
+// cell is what the operation knows about one store.
 type cell struct {
 	Response
 	known, busy, failed bool
@@ -158,12 +162,7 @@ func (r *Register) SawText() bool {
 
 // Waiting reports whether any response is outstanding.
 func (r *Register) Waiting() bool {
-	for i := range r.cells {
-		if r.cells[i].busy {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.cells, func(c cell) bool { return c.busy })
 }
 
 // OnResponse handles the response of a store.
