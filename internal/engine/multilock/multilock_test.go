@@ -36,12 +36,12 @@ func TestNoLaterKeyIsHeldWhileWaiting(t *testing.T) {
 				}
 				return take(key)
 			},
-			Release: func(_ context.Context, leases ...*string) {
+			Release: func(leases ...*string) {
 				for _, key := range leases {
 					delete(held, *key)
 				}
 			},
-			Add: func(leases ...*string) {
+			Keep: func(leases ...*string) {
 				for _, key := range leases {
 					added = append(added, *key)
 				}
