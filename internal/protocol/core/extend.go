@@ -38,9 +38,6 @@ func (q *Quorum) Extend(now clock.Instant, ttl time.Duration) {
 func (q *Quorum) startRound(now clock.Instant, ttl time.Duration) {
 	q.round = round{n: q.round.n + 1, active: true, start: now, ttl: ttl}
 	q.roundRepeated = false
-	for i := range q.members {
-		q.members[i].justForced = false
-	}
 }
 
 // ExtendAs starts a round in a nested set on behalf of the outer lease. It queries every member
@@ -54,7 +51,7 @@ func (q *Quorum) ExtendAs(now clock.Instant, attempt uint32, floor int64, ttl ti
 	for i := range q.members {
 		m := &q.members[i]
 		m.vote, m.token = granted, max(floor, m.token)
-		m.contacted, m.lastAttempt = true, attempt
+		m.assumeFootprint(attempt)
 	}
 	q.Extend(now, ttl)
 }
@@ -83,7 +80,7 @@ func (q *Quorum) onExtendResponse(now clock.Instant, i int, c call, a Response) 
 		// and another owner came and went, or one of our delayed requests was granted again. The
 		// vote is lost, and the store's current vote does not count.
 		m.outcome = NotHeld
-		q.loseVote(m, a)
+		q.loseVote(i, a)
 	case a.Outcome.failed():
 		m.failedConfirms++
 		if q.phase == PhaseAcquiring && m.failedConfirms >= 2 {
@@ -94,7 +91,7 @@ func (q *Quorum) onExtendResponse(now clock.Instant, i int, c call, a Response) 
 	default:
 		// A counter above the token means that the store has since granted the key to another owner.
 		m.takenOver, m.forced = a.Token > c.floor, a.Forced
-		q.loseVote(m, a)
+		q.loseVote(i, a)
 	}
 }
 
@@ -168,7 +165,7 @@ func (q *Quorum) repeatRound(now clock.Instant, extended Mask) {
 		switch m := &q.members[i]; {
 		case extended.Has(i):
 			m.want = wantExtend
-		case m.vanished && q.mayRepair(i):
+		case m.absence != absenceHarmless && q.mayRepair(i):
 			m.want, m.repairedRound = wantRepair, q.round.n
 		}
 		q.flush(now, i)
@@ -183,7 +180,7 @@ func (q *Quorum) roundProgress() (done, possible Mask, waiting bool) {
 		if m.vote == granted || q.repairing(m) {
 			possible = possible.With(i)
 		}
-		if m.extendedIn(q.round.n) {
+		if m.vote == granted && m.extendedRound == q.round.n {
 			done = done.With(i)
 		} else if q.roundAwaits(m) {
 			waiting = true
@@ -194,12 +191,12 @@ func (q *Quorum) roundProgress() (done, possible Mask, waiting bool) {
 
 // roundAwaits reports whether the round waits for a request to m that is in flight or has yet to be sent.
 func (q *Quorum) roundAwaits(m *member) bool {
-	mayChallenge := m.vanished && !q.round.won // even in response to a backfill that preceded the round
-	sent := m.busy && m.call.verb != Release && (m.call.round == q.round.n || mayChallenge)
+	mayChallenge := m.absence != absenceHarmless && !q.round.won // even in response to a backfill that preceded the round
+	sent := m.busy() && m.call.verb != Release && (m.call.round == q.round.n || mayChallenge)
 	requested := sent || m.want != wantNothing
 	// A request that follows a rollback can be blocked for ReleaseLimit, and must not delay the next round.
 	dispensable := q.round.won && m.releaseDue
-	return requested && !m.timedOut && !dispensable
+	return requested && !m.overdue() && !dispensable
 }
 
 // renews reports whether extending the given votes renews the lease.

@@ -75,10 +75,12 @@ func (q *Quorum) lingeredInVain(votes Mask) bool {
 
 // failedWhileLingering reports whether a call may have failed only because of its delay. That is no evidence of
 // an outage, so the next poll decides.
-func (c call) failedWhileLingering(a Response) bool { return c.lingers && a.Outcome == Unknown }
+func (c call) failedWhileLingering(a Response) bool {
+	return c.role == roleLinger && a.Outcome == Unknown
+}
 
 // sentLingering reports whether the call in flight was allowed to linger.
-func (m *member) sentLingering() bool { return m.busy && m.call.lingers }
+func (m *member) sentLingering() bool { return m.busy() && m.call.role == roleLinger }
 
 // lingering reports whether a request is waiting in the store, and its response is not late yet.
-func (m *member) lingering() bool { return m.responseDue() && m.call.lingers && !m.slow }
+func (m *member) lingering() bool { return m.responseDue() && m.call.role == roleLinger && !m.slow }

@@ -51,7 +51,7 @@ func (q *Quorum) repeatFailedCalls(now clock.Instant) {
 		switch m := &q.members[i]; {
 		case q.awaitsLongCall(m):
 			m.repeatAt = now.Add(q.cfg.CallLimit)
-			if m.vote == pending { // see inheritLongCalls
+			if m.vote.unanswered() { // see inheritLongCalls
 				m.giveUpAt = m.repeatAt
 			}
 		case !m.available() || m.releaseDue || !m.outcome.failed():
@@ -73,8 +73,7 @@ func (q *Quorum) restoreCallLimit(now clock.Instant) {
 	q.timeouts.stopDoubling()
 	for i := range q.members {
 		if m := &q.members[i]; q.awaitsLongCall(m) {
-			m.call.limit = m.call.sent.Add(q.cfg.CallLimit)
-			m.timedOut = now >= m.call.limit
+			m.setCallLimit(now, m.call.sent.Add(q.cfg.CallLimit))
 		}
 	}
 }
@@ -87,9 +86,8 @@ func (q *Quorum) awaitLongCalls(now clock.Instant) {
 	}
 	q.timeouts.stopDoubling()
 	for i := range q.members {
-		if m := &q.members[i]; m.busy && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit {
-			m.call.limit = m.call.limit.Add(q.cfg.CallLimit)
-			m.timedOut = now >= m.call.limit
+		if m := &q.members[i]; m.busy() && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit {
+			m.setCallLimit(now, m.call.limit.Add(q.cfg.CallLimit))
 		}
 	}
 }

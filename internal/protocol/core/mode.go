@@ -198,7 +198,7 @@ func (q *Quorum) Mode() Mode {
 	if q.Promoting() {
 		return Shared
 	}
-	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active && q.membersWhere(func(m *member) bool { return m.busy && m.call.demotes }) != 0 {
+	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active && q.membersWhere(func(m *member) bool { return m.busy() && m.call.role == roleDemote }) != 0 {
 		return Exclusive
 	}
 	return q.mode
@@ -268,7 +268,9 @@ func (q *Quorum) undoPromotion(now clock.Instant, why Failure) {
 		m := &q.members[i]
 		gone := m.vote == rejected && m.outcome == NotHeld
 		m.token = max(q.targetToken, from.tokens[i])
-		m.vanished = m.vanished || (gone && !m.lapsed)
+		if gone && !m.lapsed {
+			m.absence = max(m.absence, absenceVanished)
+		}
 		q.challenged = q.challenged || m.forced
 		if from.votes.Has(i) && !gone {
 			m.vote = granted
@@ -314,7 +316,7 @@ func (q *Quorum) demoteVotes(now clock.Instant, ttl time.Duration) {
 // writers may have seen.
 func (q *Quorum) onDemoteResponse(now clock.Instant, i int, c call, a Response) {
 	m := &q.members[i]
-	q.noteLeftover(i, a)
+	q.noteFootprint(i, a)
 	q.onExtendResponse(now, i, c, a)
 	uncounted := a.Outcome == Granted && m.vote == rejected
 	if uncounted && c.attempt == q.attempt && q.phase == PhaseHeld {

@@ -43,7 +43,7 @@ func (q *Quorum) Release(now clock.Instant) {
 	q.awaitLongCalls(now)
 	for i := range q.members {
 		q.members[i].want = wantNothing
-		q.members[i].releaseResponded, q.members[i].releaseFailed = false, false
+		q.members[i].release = releaseOpen
 	}
 	q.releaseAll(now)
 }
@@ -52,7 +52,7 @@ func (q *Quorum) Release(now clock.Instant) {
 func (q *Quorum) ReleaseAs(now clock.Instant, attempt uint32) {
 	q.attempt = attempt
 	for i := range q.members {
-		q.members[i].contacted, q.members[i].lastAttempt = true, attempt
+		q.members[i].assumeFootprint(attempt)
 	}
 	q.Release(now)
 }
@@ -68,13 +68,20 @@ func (q *Quorum) releaseAll(now clock.Instant) {
 	}
 }
 
+// A failed release is retried after 10 ms, later after up to a second. The pauses need no
+// jitter, since each release concerns one owner and one store.
+const (
+	retryMin = 10 * time.Millisecond
+	retryMax = time.Second
+)
+
 // onReleaseResponse handles the response to a Release.
 func (q *Quorum) onReleaseResponse(now clock.Instant, i int, a Response) {
 	m := &q.members[i]
 	if q.phase == PhaseReleasing { // a rollback does not change the outcome of its attempt
 		m.outcome, m.outcomeOfRelease = a.Outcome, true
 	}
-	if a.Outcome == NotHeld && !m.releaseFailed && !q.cfg.Doubles.Has(i) {
+	if a.Outcome == NotHeld && m.release == releaseOpen && !q.cfg.Doubles.Has(i) {
 		// No earlier release can have removed the vote. Either the store admitted another client,
 		// or it lost the vote and is in quarantine.
 		q.goneVotes = q.goneVotes.With(i)
@@ -86,14 +93,17 @@ func (q *Quorum) onReleaseResponse(now clock.Instant, i int, a Response) {
 	case Granted, NotHeld:
 		// No later request can have left state there, because only one call per store is in
 		// flight. If an earlier request may still arrive, the release left a tombstone.
-		m.contacted = false
-		m.clean = true
-		m.mayArriveLate = false
-		m.releaseDue, m.releaseResponded = false, true
+		m.footprint = footprintNone
+		m.releaseDue = false
+		m.release.acknowledge()
 	default:
-		m.releaseResponded = m.releaseResponded || a.QuorumReleased
 		if m.releaseDue {
-			m.retryRelease(now)
+			m.release.fail()
+			m.releaseRetryAt = now.Add(min(retryMin<<min(m.releaseTries, 10), retryMax))
+			m.releaseTries++
+		}
+		if a.QuorumReleased {
+			m.release.acknowledge()
 		}
 	}
 }
@@ -145,9 +155,9 @@ func (q *Quorum) ReleaseState() ReleaseState {
 	quiet := true
 	for i := range q.members {
 		m := &q.members[i]
-		if m.releaseResponded || m.needsNoRelease() {
+		if m.release.done() || !m.mayHold() {
 			responded = responded.With(i)
-		} else if !m.releaseFailed {
+		} else if m.release == releaseOpen {
 			open = open.With(i)
 			if m.slow || q.unhealthy.Has(i) {
 				late = late.With(i)
@@ -165,15 +175,9 @@ func (q *Quorum) ReleaseState() ReleaseState {
 	return ReleaseState{Responded: responded, Decided: decided, Quiet: quiet}
 }
 
-// needsNoRelease reports whether the store is known to have no state for this owner.
-func (m *member) needsNoRelease() bool {
-	if m.contacted {
-		return !m.mayHold()
-	}
-	return !m.releaseDue
-}
-
 // Unreleased returns the stores that could not be released within ReleaseLimit.
 func (q *Quorum) Unreleased() Mask {
-	return q.membersWhere(func(m *member) bool { return m.mayHold() && !m.releaseDue && m.releaseFailed })
+	return q.membersWhere(func(m *member) bool {
+		return m.mayHold() && !m.releaseDue && (m.release == releaseFailed || m.release == releaseDoneLate)
+	})
 }

@@ -124,7 +124,7 @@ func (q *Quorum) forcedOut() bool {
 func (q *Quorum) proveVotes() {
 	for i := range q.members {
 		m := &q.members[i]
-		m.lapsed = !m.extendedIn(q.round.n)
+		m.lapsed = m.vote != granted || m.extendedRound != q.round.n
 		if m.provenBy <= q.round.n {
 			m.provenBy = 0
 		}
@@ -134,19 +134,25 @@ func (q *Quorum) proveVotes() {
 // dismissChallenge forgets the signs of a later holder, because a round has ruled one out. It keeps a Force
 // that was reported in this round, which may have reached the other stores after they responded.
 func (q *Quorum) dismissChallenge() {
-	q.challenged = false
+	q.challenged = q.round.forced != 0
 	for i := range q.members {
-		m := &q.members[i]
-		m.vanished, m.suspect = false, false
-		q.challenged = q.challenged || m.justForced
+		q.members[i].absence = absenceHarmless
 	}
 }
 
 // loseVote handles a response that shows that a vote has ended.
-func (q *Quorum) loseVote(m *member, a Response) {
+func (q *Quorum) loseVote(i int, a Response) {
+	m := &q.members[i]
 	m.vote = rejected
-	m.vanished = q.phase == PhaseHeld && !m.lapsed
-	m.justForced = a.Forced
+	if q.phase == PhaseHeld && !m.lapsed {
+		m.absence = max(m.absence, absenceVanished)
+	} else {
+		m.absence = absenceHarmless
+	}
+	q.round.forced = q.round.forced.Without(i)
+	if a.Forced {
+		q.round.forced = q.round.forced.With(i)
+	}
 	q.noteMissing(m, a)
 }
 
@@ -156,13 +162,13 @@ func (q *Quorum) noteMissing(m *member, a Response) {
 	if q.phase != PhaseHeld || q.cfg.Nested {
 		return // a nested set has no memory, so all of its votes need the same token
 	}
-	takenOver := m.vanished && a.Token > max(q.targetToken, m.token)
+	takenOver := m.absence != absenceHarmless && a.Token > max(q.targetToken, m.token)
 	m.token = max(m.token, a.Token)
 	mayBeEmptied := a.Outcome != Granted && !a.Forced
 	switch {
 	case q.cfg.Bugs.has(BugChallengeIgnored):
 	case takenOver && mayBeEmptied && q.mode == Shared: // another reader's repair also raises the counter
-		m.suspect, m.want = true, wantStep
+		m.absence, m.want = absenceSuspect, wantStep
 	case takenOver || a.Forced:
 		q.challenged = true
 	}
@@ -170,19 +176,21 @@ func (q *Quorum) noteMissing(m *member, a Response) {
 
 // inDoubt reports whether there is a challenge, including one that a quarantine may still explain.
 func (q *Quorum) inDoubt() bool {
-	return q.challenged || q.membersWhere(func(m *member) bool { return m.suspect }) != 0
+	return q.challenged || q.membersWhere(func(m *member) bool { return m.absence == absenceSuspect }) != 0
 }
 
 // checksQuarantine reports whether the lease awaits a response that may withdraw a challenge.
 func (q *Quorum) checksQuarantine() bool {
-	asked := func(m *member) bool { return m.suspect && (m.want == wantStep || m.responseDue()) }
+	asked := func(m *member) bool { return m.absence == absenceSuspect && (m.want == wantStep || m.responseDue()) }
 	return !q.challenged && q.membersWhere(asked) != 0
 }
 
 // onSuspectStep withdraws the challenge of a store that is in quarantine, and otherwise makes it final.
 func (q *Quorum) onSuspectStep(m *member, a Response) {
-	q.challenged = q.challenged || (m.suspect && a.Step.Quarantine == "")
-	m.suspect = false
+	if m.absence == absenceSuspect {
+		m.absence = absenceVanished
+		q.challenged = q.challenged || a.Step.Quarantine == ""
+	}
 }
 
 // retryRepair handles a store that has rejected a held lease, and decides when to ask it again.

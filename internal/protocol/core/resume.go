@@ -100,7 +100,7 @@ func (l *Lease) ChangingMode() bool { return l.requests != nil && len(l.requests
 // succeeds, and requests from that process may still arrive.
 func (q *Quorum) resume(now clock.Instant, attempt uint32, token int64, votes []RepairedVote) {
 	for i := range q.members {
-		q.members[i].mayArriveLate = true
+		q.members[i].footprint = footprintDelayed
 	}
 	for i, v := range votes {
 		q.members[i].token = v.Token

@@ -57,7 +57,7 @@ func (q *Quorum) returnScratch() []Call {
 
 // active reports whether the member needs its inFlight.
 func (m *member) active() bool {
-	return !m.available() || m.releaseDue || m.vote == pending
+	return !m.available() || m.releaseDue || m.vote.unanswered()
 }
 
 // The Append methods let a driver collect the output of each event in a reusable slice.
