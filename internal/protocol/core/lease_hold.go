@@ -93,7 +93,8 @@ func (l *Lease) settleHold(now clock.Instant) {
 }
 
 func (l *Lease) extend(now clock.Instant, ttl time.Duration) {
-	l.q.timeouts.beginRound(l.failedRounds)
+	l.q.timeouts.acquireDoublings = 0
+	l.q.timeouts.roundDoublings = uint8(min(l.failedRounds, maxRoundDoublings))
 	if l.demoting() {
 		l.q.Demote(now, ttl) // votes cannot be extended before they all belong to one attempt again
 	} else {
@@ -106,14 +107,14 @@ func (l *Lease) extend(now clock.Instant, ttl time.Duration) {
 func (l *Lease) RenewalDue(now clock.Instant) bool { return l.stage == StageHeld && now >= l.renewAt }
 
 // Renewing reports whether a round is in progress and has not yet succeeded.
-func (l *Lease) Renewing() bool { return l.roundStep == roundUndecided }
+func (l *Lease) Renewing() bool { return l.renewalStep == renewalUndecided }
 
 // DeferRenewal sets whether due renewals must wait. It does not affect other timers.
 func (l *Lease) DeferRenewal(renewal bool) { l.deferred = renewal }
 
 // trackRound starts tracking a new round.
 func (l *Lease) trackRound(now clock.Instant) {
-	l.roundStep = roundUndecided
+	l.renewalStep = renewalUndecided
 	l.roundAt = now
 	l.checkExtension(now)
 }
@@ -124,11 +125,11 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		return
 	}
 	active, won := l.q.RoundState()
-	if won && l.roundStep == roundUndecided {
-		l.roundStep = roundWon
+	if won && l.renewalStep == renewalUndecided {
+		l.renewalStep = renewalWon
 		l.warned = false
 		l.failedRounds = 0
-		l.q.timeouts.noteRoundWon()
+		l.q.timeouts.endAtMargin = false
 		l.adoptMargin()
 		l.renewAt = l.nextRenewal(l.roundAt)
 		l.completeExtensions(true)
@@ -137,7 +138,7 @@ func (l *Lease) checkExtension(now clock.Instant) {
 	if active {
 		return
 	}
-	l.roundStep = roundNone
+	l.renewalStep = renewalNone
 	if won {
 		l.scheduleJoinRound(now)
 	}
@@ -150,7 +151,9 @@ func (l *Lease) checkExtension(now clock.Instant) {
 			every = l.q.TTL() / 3
 		}
 		l.failedRounds++
-		l.q.timeouts.noteRoundFailed(l.q.cfg, now.Sub(l.roundAt), l.currentMargin())
+		if timedOut := now.Sub(l.roundAt) >= l.cfg.CallLimit; !timedOut { // the stores are not merely slow; see retryLimit
+			l.q.timeouts.endAtMargin = l.currentMargin() > 0
+		}
 		if every > 0 {
 			l.renewAt = now.Add(l.beforeMargin(now, min(l.pause(l.failedRounds), every/2)))
 		}
@@ -209,7 +212,7 @@ func (l *Lease) Release(now clock.Instant) {
 	default:
 		return
 	}
-	l.roundStep = roundNone
+	l.renewalStep = renewalNone
 	if now < l.minHoldAt {
 		l.delayRelease()
 	} else {
@@ -254,7 +257,7 @@ func (l *Lease) lose(why Reason) {
 	if votesMayRemain := why != LostExpired || l.currentMargin() > 0; votesMayRemain {
 		l.releaseStep = releaseOwed
 	}
-	l.roundStep = roundNone
+	l.renewalStep = renewalNone
 	l.q.Lose()
 	l.dropRequests()
 	l.emit(Notice{Kind: NoticeLost, Reason: why})

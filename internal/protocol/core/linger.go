@@ -53,11 +53,11 @@ func (l *Lease) nextWithoutWake(now clock.Instant, c call, a Response) bool {
 
 // lingersInQuorum reports whether a lingering attempt can succeed without further stores. It then leaves its
 // turns in other stores unused. The lock may still be held, and a vote there would delay the holder's repair.
-func (q *Quorum) lingersInQuorum() bool { return q.lingers && q.cfg.Rule.Met(q.Votes()|q.timely()) }
+func (q *Quorum) lingersInQuorum() bool { return q.lingers() && q.cfg.Rule.Met(q.Votes()|q.timely()) }
 
 // useSpareTurns adds the stores that have given a turn to a lingering attempt, once another store is late.
 func (l *Lease) useSpareTurns(now clock.Instant) {
-	if !l.q.lingers || l.q.lingersInQuorum() {
+	if !l.q.lingers() || l.q.lingersInQuorum() {
 		return
 	}
 	for i := range l.q.members {
@@ -70,7 +70,7 @@ func (l *Lease) useSpareTurns(now clock.Instant) {
 // lingeredInVain reports whether a store has rejected a lingering attempt, and the timely stores cannot make
 // up for it. The attempt must not keep its votes only to wait for a store that may hang.
 func (q *Quorum) lingeredInVain(votes Mask) bool {
-	return q.lingers && q.Contended() != 0 && !q.cfg.Rule.Met(votes|q.timely())
+	return q.lingers() && q.Contended() != 0 && !q.cfg.Rule.Met(votes|q.timely())
 }
 
 // failedWhileLingering reports whether a call may have failed only because of its delay. That is no evidence of

@@ -9,7 +9,7 @@ import "github.com/quorumlock/quorum/clock"
 
 // retrying reports whether a round that follows a failed one is undecided.
 func (q *Quorum) retrying() bool {
-	return q.timeouts.roundDoublings > 0 && q.round.active && !q.round.won
+	return q.timeouts.roundDoublings > 0 && q.round.undecided()
 }
 
 // awaitsLongCall reports whether m has a call in flight whose timeout exceeds CallLimit.
@@ -67,10 +67,9 @@ func (q *Quorum) repeatFailedCalls(now clock.Instant) {
 // restoreCallLimit stops waiting for calls beyond CallLimit once the lease no longer depends on
 // them. A hung store then delays the next round no longer than it usually would.
 func (q *Quorum) restoreCallLimit(now clock.Instant) {
-	if !q.timeouts.doubled() {
+	if wasDoubled := q.timeouts.stopDoubling(); !wasDoubled {
 		return
 	}
-	q.timeouts.stopDoubling()
 	for i := range q.members {
 		if m := &q.members[i]; q.awaitsLongCall(m) {
 			m.setCallLimit(now, m.call.sent.Add(q.cfg.CallLimit))
@@ -81,10 +80,9 @@ func (q *Quorum) restoreCallLimit(now clock.Instant) {
 // awaitLongCalls keeps the timeout of a long call from failing the release that waits for it (I2).
 // The store may have recovered since the call was sent, so the release gets an attempt of its own.
 func (q *Quorum) awaitLongCalls(now clock.Instant) {
-	if !q.timeouts.doubled() {
+	if wasDoubled := q.timeouts.stopDoubling(); !wasDoubled {
 		return
 	}
-	q.timeouts.stopDoubling()
 	for i := range q.members {
 		if m := &q.members[i]; m.busy() && m.call.limit.Sub(m.call.sent) > q.cfg.CallLimit {
 			m.setCallLimit(now, m.call.limit.Add(q.cfg.CallLimit))

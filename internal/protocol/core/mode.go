@@ -17,11 +17,19 @@ import (
 
 // modeChange is a mode change that the holder requested.
 type modeChange struct {
-	serial    uint32
-	to        Mode
-	canceled  bool // the caller waits for the conversion, but not until a failed one is undone
-	responded bool // the caller knows the result; a failed promotion may still be undone
+	serial uint32
+	to     Mode
+	caller callerState
 }
+
+// callerState is what the caller of a mode change still expects.
+type callerState uint8
+
+const (
+	callerWaits    callerState = iota
+	callerCanceled             // it waits for the conversion, but not until a failed one is undone
+	callerAnswered             // it knows the result; a failed promotion may still be undone
+)
 
 // modeStep is the progress of the first pending mode change.
 type modeStep uint8
@@ -68,11 +76,11 @@ func (l *Lease) CancelPromotion(now clock.Instant, serial uint32) {
 	r := l.ensureRequests()
 	for i := range r.changes {
 		c := &r.changes[i]
-		if c.serial != serial || c.to != Exclusive || c.responded {
+		if c.serial != serial || c.to != Exclusive || c.caller == callerAnswered {
 			continue
 		}
 		if i == 0 && r.modeStep == modePromoting {
-			c.canceled = true
+			c.caller = callerCanceled
 			break
 		}
 		l.reportAbandoned(c)
@@ -89,7 +97,7 @@ func (l *Lease) CancelPromotion(now clock.Instant, serial uint32) {
 
 // reportAbandoned tells the caller of a canceled promotion that it has had no effect.
 func (l *Lease) reportAbandoned(c *modeChange) {
-	c.responded = true
+	c.caller = callerAnswered
 	l.emit(Notice{Kind: NoticeChanged, Serial: c.serial, Failure: FailureAbandoned})
 }
 
@@ -148,7 +156,7 @@ func (l *Lease) settleChange(now clock.Instant) {
 			}
 		default:
 			r.modeStep = modeDemoting
-			if c := &r.changes[0]; c.canceled {
+			if c := &r.changes[0]; c.caller == callerCanceled {
 				l.reportAbandoned(c)
 			}
 			l.trackRound(now)
@@ -167,7 +175,7 @@ func (l *Lease) endChange(ok bool, why Failure) {
 	r := l.requests
 	c := r.changes[0]
 	r.changes, r.modeStep = r.changes[1:], modeWaits
-	if !c.responded {
+	if c.caller != callerAnswered {
 		l.emit(Notice{Kind: NoticeChanged, Serial: c.serial, OK: ok, Failure: why})
 	}
 }
@@ -176,7 +184,7 @@ func (l *Lease) endChange(ok bool, why Failure) {
 func (l *Lease) dropChanges() {
 	l.requests.modeStep = modeWaits
 	for _, c := range l.requests.changes {
-		if !c.responded {
+		if c.caller != callerAnswered {
 			l.emit(Notice{Kind: NoticeChanged, Serial: c.serial})
 		}
 	}
@@ -198,7 +206,7 @@ func (q *Quorum) Mode() Mode {
 	if q.Promoting() {
 		return Shared
 	}
-	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active && q.membersWhere(func(m *member) bool { return m.busy() && m.call.role == roleDemote }) != 0 {
+	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active() && q.membersWhere(func(m *member) bool { return m.busy() && m.call.role == roleDemote }) != 0 {
 		return Exclusive
 	}
 	return q.mode
@@ -237,7 +245,9 @@ func (q *Quorum) Promote(now clock.Instant) {
 	q.attempt++
 	q.phase = PhaseAcquiring
 	q.failure = FailureNone
-	q.lingers = false
+	if q.lingers() {
+		q.attemptKind = attemptInTurn // a conversion does not wait in the stores
+	}
 	q.start = now
 	q.targetToken++ // the new token must be above the reader's
 	for i := range q.members {
@@ -305,8 +315,7 @@ func (q *Quorum) demoteVotes(now clock.Instant, ttl time.Duration) {
 		m := &q.members[i]
 		m.want = wantNothing
 		if m.vote == granted {
-			m.want = wantDemote
-			q.flush(now, i)
+			q.request(now, i, wantDemote)
 		}
 	}
 }
@@ -321,16 +330,5 @@ func (q *Quorum) onDemoteResponse(now clock.Instant, i int, c call, a Response) 
 	uncounted := a.Outcome == Granted && m.vote == rejected
 	if uncounted && c.attempt == q.attempt && q.phase == PhaseHeld {
 		m.staleVote = true
-	}
-}
-
-// forgetStaleVotes lets repairs replace the votes that a demotion lost, after a round has succeeded
-// without them. Until then the holder relies on a round that counted them.
-func (q *Quorum) forgetStaleVotes() {
-	if q.cfg.Nested {
-		return
-	}
-	for i := range q.members {
-		q.members[i].staleVote = false
 	}
 }

@@ -22,7 +22,7 @@ func (q *Quorum) Lose() {
 
 func (q *Quorum) lose() {
 	q.phase = PhaseLost
-	q.round.active = false
+	q.round.end()
 	q.promotion = nil
 	for i := range q.members {
 		q.members[i].want = wantNothing
@@ -38,7 +38,7 @@ func (q *Quorum) Release(now clock.Instant) {
 		q.heldVotes = q.Votes()
 	}
 	q.phase = PhaseReleasing
-	q.round.active = false
+	q.round.end()
 	q.promotion = nil
 	q.awaitLongCalls(now)
 	for i := range q.members {

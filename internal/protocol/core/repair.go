@@ -71,25 +71,6 @@ func (q *Quorum) repairing(m *member) bool {
 	return m.responseDue() && m.call.kind == Repair && m.call.attempt == q.attempt
 }
 
-// witnessRule returns the rule whose quorums include a witness of any later holder. Before the first joint quorum,
-// that is the old set's: its validity ends before the new set opens, and every joint quorum contains an old one.
-func (q *Quorum) witnessRule() *Rule {
-	if q.awaitsJointQuorum() {
-		return q.cfg.Bridge.Old
-	}
-	return q.cfg.Rule
-}
-
-// repairable returns the stores on whose repair the lease may count. There are none unless its validity
-// rules out a later holder, and no store has given a reason to doubt that.
-func (q *Quorum) repairable(now clock.Instant) Mask {
-	deleted := !q.witnessRule().Met(Full(len(q.members)) &^ q.rejectedWith(NotHeld)) // more than the set tolerates
-	if q.cfg.Nested || now >= q.until || q.inDoubt() || deleted {
-		return 0
-	}
-	return q.membersWhere(func(m *member) bool { return !m.staleVote && m.outcome != Mismatch && m.outcome != Twin })
-}
-
 // unproven returns the stores whose vote, or the repair in flight, does not show that there was no later holder.
 func (q *Quorum) unproven() Mask {
 	if q.cfg.Bugs.has(BugUnprovenCounts) {
@@ -98,62 +79,6 @@ func (q *Quorum) unproven() Mask {
 	return q.membersWhere(func(m *member) bool {
 		return m.provenBy != 0 || (m.vote != granted && m.token > q.targetToken)
 	})
-}
-
-// addedInRound returns the unproven votes that the current round cannot prove, because they may be newer than
-// the responses of the other stores.
-func (q *Quorum) addedInRound() Mask {
-	if q.cfg.Bugs.has(BugRoundNotRepeated) {
-		return 0
-	}
-	return q.unproven() & q.membersWhere(func(m *member) bool { return m.provenBy > q.round.n })
-}
-
-// forcedOut reports whether a store has reported a Force that may have succeeded. Proven votes above the
-// lease's token do not refute that, because they may have been proven while that store was silent.
-func (q *Quorum) forcedOut() bool {
-	reported := q.membersWhere(func(m *member) bool { return m.forced && m.vote != granted })
-	if reported == 0 || q.cfg.Nested || q.cfg.Bugs.has(BugChallengeIgnored) {
-		return false
-	}
-	mayHaveLeaseToken := q.membersWhere(func(m *member) bool { return m.token <= q.targetToken })
-	return !q.cfg.Rule.Met(mayHaveLeaseToken &^ reported)
-}
-
-// proveVotes records that a round has succeeded, which proves the votes that were added before it began.
-func (q *Quorum) proveVotes() {
-	for i := range q.members {
-		m := &q.members[i]
-		m.lapsed = m.vote != granted || m.extendedRound != q.round.n
-		if m.provenBy <= q.round.n {
-			m.provenBy = 0
-		}
-	}
-}
-
-// dismissChallenge forgets the signs of a later holder, because a round has ruled one out. It keeps a Force
-// that was reported in this round, which may have reached the other stores after they responded.
-func (q *Quorum) dismissChallenge() {
-	q.challenged = q.round.forced != 0
-	for i := range q.members {
-		q.members[i].absence = absenceHarmless
-	}
-}
-
-// loseVote handles a response that shows that a vote has ended.
-func (q *Quorum) loseVote(i int, a Response) {
-	m := &q.members[i]
-	m.vote = rejected
-	if q.phase == PhaseHeld && !m.lapsed {
-		m.absence = max(m.absence, absenceVanished)
-	} else {
-		m.absence = absenceHarmless
-	}
-	q.round.forced = q.round.forced.Without(i)
-	if a.Forced {
-		q.round.forced = q.round.forced.With(i)
-	}
-	q.noteMissing(m, a)
 }
 
 // noteMissing records the counter of a store that has no vote for the lease, and any challenge. A store that has lost
@@ -177,12 +102,6 @@ func (q *Quorum) noteMissing(m *member, a Response) {
 // inDoubt reports whether there is a challenge, including one that a quarantine may still explain.
 func (q *Quorum) inDoubt() bool {
 	return q.challenged || q.membersWhere(func(m *member) bool { return m.absence == absenceSuspect }) != 0
-}
-
-// checksQuarantine reports whether the lease awaits a response that may withdraw a challenge.
-func (q *Quorum) checksQuarantine() bool {
-	asked := func(m *member) bool { return m.absence == absenceSuspect && (m.want == wantStep || m.responseDue()) }
-	return !q.challenged && q.membersWhere(asked) != 0
 }
 
 // onSuspectStep withdraws the challenge of a store that is in quarantine, and otherwise makes it final.
@@ -217,7 +136,7 @@ func (q *Quorum) retryRepair(now clock.Instant, i int, c call, a Response) {
 
 // postponeBackfill schedules another backfill after a pause.
 func (q *Quorum) postponeBackfill(now clock.Instant) {
-	if renewalPending := q.round.n > 0 && !q.round.won; renewalPending {
+	if renewalPending := q.round.n > 0 && !q.round.won(); renewalPending {
 		q.repairPauses = 0
 	}
 	q.scheduleBackfill(now.Add(repairPause << q.repairPauses))
@@ -253,8 +172,7 @@ func (q *Quorum) requestMissingVotes(now clock.Instant) {
 		case m.outcome != NotAsked && m.outcome != Contended && m.outcome != Granted:
 			// A store that has failed or lost the vote is left to the rounds.
 		case q.mayRepair(i):
-			m.want = wantRepair
-			q.flush(now, i)
+			q.request(now, i, wantRepair)
 		default:
 			q.postponeBackfill(now)
 		}

@@ -54,7 +54,7 @@ func (l *Lease) settleResume(now clock.Instant) {
 		l.notResumed(EndDecided, FailureNoQuorum) // the stores were too slow, and the caller may try again
 	case won:
 		if active {
-			l.roundStep = roundWon // this round starts the hold, so it is not reported as a renewal
+			l.renewalStep = renewalWon // this round starts the hold, so it is not reported as a renewal
 		}
 		l.roundAt = l.q.round.start
 		l.startHolding(now, l.roundAt)
@@ -80,7 +80,7 @@ func (l *Lease) notResumed(why End, failure Failure) {
 func (l *Lease) Detach(now clock.Instant) {
 	l.expire(now)
 	if l.stage == StageHeld {
-		l.stage, l.roundStep = StageReleased, roundNone
+		l.stage, l.renewalStep = StageReleased, renewalNone
 		l.q.Lose()
 		l.dropRequests()
 	}

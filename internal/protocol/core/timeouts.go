@@ -11,7 +11,7 @@ import (
 // doubles its timeout, and a held lease does so after each failed round of renewals. This does not affect safety, because
 // validity counts from before a request was sent. I1 and I2 are invariants in the package comment.
 
-// timeouts holds the adaptations of one lease, from which [Quorum.callLimit] selects. Only its methods modify its fields.
+// timeouts holds the adaptations of one lease, from which [Quorum.callLimit] selects.
 // To keep a held lease small, an acquisition holds its own [lag], and a promotion the result of promotionLimit.
 type timeouts struct {
 	acquireDoublings uint8 // how often CallLimit is doubled for an acquisition
@@ -19,13 +19,11 @@ type timeouts struct {
 	endAtMargin      bool  // a round has failed without a timeout, so retries must fit before the lease's margin
 }
 
-// doubled reports whether CallLimit is doubled for any call.
-func (t *timeouts) doubled() bool { return t.acquireDoublings > 0 || t.roundDoublings > 0 }
-
-// stopDoubling returns to CallLimit for subsequent calls.
-func (t *timeouts) stopDoubling() {
-	t.acquireDoublings = 0
-	t.roundDoublings = 0
+// stopDoubling returns to CallLimit for subsequent calls, and reports whether it was doubled for any.
+func (t *timeouts) stopDoubling() bool {
+	doubled := t.acquireDoublings > 0 || t.roundDoublings > 0
+	t.acquireDoublings, t.roundDoublings = 0, 0
+	return doubled
 }
 
 // limitDoublings holds how often CallLimit is doubled after each number of timeouts, and repeats. If the
@@ -35,10 +33,10 @@ var limitDoublings = [...]uint8{0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
 
 // lag is what a waiting lease knows about stores that do not respond within CallLimit.
 type lag struct {
-	afterSeq uint32 // the last call that was sent before step changed
-	stores   Mask   // their last call failed, or took longer than CallLimit
-	step     uint8  // index into limitDoublings
-	timedOut bool   // a call of this step has timed out
+	afterSeq    uint32 // the last call that was sent before step changed
+	timedOutSeq uint32 // the last call that has used up the whole timeout of its step
+	stores      Mask   // their last call failed, or took longer than CallLimit
+	step        uint8  // index into limitDoublings
 }
 
 // note records how long store i took for a call of an acquisition. current is the timeout of new calls.
@@ -55,31 +53,9 @@ func (g *lag) note(cfg *Config, now clock.Instant, i int, c call, outcome Outcom
 	case provesPrompt:
 		g.stores = g.stores.Without(i)
 	}
-	hadCurrentLimit := c.seq > g.afterSeq && limit >= current // a rollback or the end of an attempt has less
-	if timedOut && hadCurrentLimit {
-		g.timedOut = true
+	if timedOut && limit >= current { // a rollback or the end of an attempt has less time
+		g.timedOutSeq = max(g.timedOutSeq, c.seq)
 	}
-}
-
-// promptQuorum reports whether a quorum responds within CallLimit.
-func (g *lag) promptQuorum(rule *Rule) bool { return rule.Met(Full(rule.N()) &^ g.stores) }
-
-// restartSteps returns to the start of limitDoublings.
-func (g *lag) restartSteps() {
-	g.step = 0
-	g.timedOut = false
-}
-
-// stepIfTimedOut advances in limitDoublings if a call of the current step has timed out. lastSeq identifies
-// the last call that was sent.
-func (t *timeouts) stepIfTimedOut(g *lag, lastSeq uint32) {
-	if !g.timedOut {
-		return
-	}
-	g.step = (g.step + 1) % uint8(len(limitDoublings))
-	g.afterSeq = lastSeq
-	g.timedOut = false
-	t.acquireDoublings = limitDoublings[g.step]
 }
 
 // acquireLimit returns the timeout of a request for a vote or for a place in a queue. The first calls have the
@@ -97,22 +73,6 @@ func promotionLimit(cfg *Config, roundTrip time.Duration) time.Duration {
 
 // maxRoundDoublings keeps the shift in retryLimit from overflowing.
 const maxRoundDoublings = 10
-
-// beginRound prepares for a round that follows the given number of consecutive failed ones.
-func (t *timeouts) beginRound(failedRounds uint32) {
-	t.acquireDoublings = 0
-	t.roundDoublings = uint8(min(failedRounds, maxRoundDoublings))
-}
-
-// noteRoundFailed records how long a failed round took, for a lease with the given margin.
-func (t *timeouts) noteRoundFailed(cfg *Config, took, margin time.Duration) {
-	if timedOut := took >= cfg.CallLimit; !timedOut {
-		t.endAtMargin = margin > 0
-	}
-}
-
-// noteRoundWon undoes noteRoundFailed.
-func (t *timeouts) noteRoundWon() { t.endAtMargin = false }
 
 // renewalLimit returns the usual timeout of a renewal or demotion, for a lease that has the given validity left.
 // It shortens CallLimit if a lost request would otherwise leave no time to repeat the renewal.

@@ -62,15 +62,17 @@ func (q *Quorum) limitAfterSlowGrant(m *member) time.Duration {
 // retriesAfterTimeout reports whether the lease is trying to acquire the lock, and would try again after a timeout.
 func (l *Lease) retriesAfterTimeout() bool {
 	acquiring := l.stage == StageWaiting || l.stage == StageAcquiring
-	return acquiring && !l.once && !l.cfg.FailOnOutage
+	return acquiring && !l.once() && !l.cfg.FailOnOutage
 }
 
 // adjustLimit chooses the timeout of an acquisition's subsequent calls. It must not be called during an attempt.
 func (l *Lease) adjustLimit(now clock.Instant) {
-	if l.lag.promptQuorum(l.cfg.Rule) {
-		l.lag.restartSteps()
+	switch g := &l.lag; {
+	case l.cfg.Rule.Met(Full(l.cfg.Rule.N()) &^ g.stores): // a quorum responds within CallLimit
+		g.step, g.timedOutSeq = 0, 0
 		l.q.restoreCallLimit(now)
-	} else {
-		l.q.timeouts.stepIfTimedOut(&l.lag, l.q.seq)
+	case g.timedOutSeq > g.afterSeq: // the timeout of the current step was not enough
+		g.step, g.afterSeq = (g.step+1)%uint8(len(limitDoublings)), l.q.seq
+		l.q.timeouts.acquireDoublings = limitDoublings[g.step]
 	}
 }
