@@ -15,6 +15,13 @@ import (
 // lingerMax bounds how long a lingering request can delay a cancellation.
 const lingerMax = 50 * time.Millisecond
 
+// lingerState is what a queued waiter knows about its chance to linger.
+type lingerState struct {
+	nextUp       Mask // stores where the next turn is ours; the lease lingers once they are a quorum
+	watchChanged Mask // a watch began or ended during the lingering attempt
+	tried        bool // an attempt has lingered
+}
+
 // lingerLimit returns how long a store may delay a request with the given timeout. Half a turn is at most
 // an eighth of the TTL, which bounds the validity that the lease loses.
 func (q *Quorum) lingerLimit(timeout time.Duration) time.Duration {
@@ -29,26 +36,48 @@ func (l *Lease) ExpectCancel(at clock.Instant) { l.cancelAt = at }
 func (l *Lease) mayLinger(now clock.Instant) bool {
 	shortensMinHold := l.cfg.MinHold > 0 // which counts from the start of the attempt
 	waitEndsSoon := now.Add(l.claim()) >= min(l.waitUntil, l.cancelAt)
-	mayTimeOut := l.queue.slowest > min(l.cfg.CallLimit, l.cfg.Request.TTL)/2
+	mayTimeOut := l.queue.polls.slowest > min(l.cfg.CallLimit, l.cfg.Request.TTL)/2
 	if shortensMinHold || waitEndsSoon || mayTimeOut {
 		return false
 	}
 	return l.cfg.Lingers && l.lastFailure == FailureHeld
 }
 
-// nextWithoutWake reports whether a rejection shows that the next turn is ours although no WakeNext will
-// say so, and that a request should wait for it. That is true at most until the first lingering attempt,
-// so a long hold causes no further requests. A vote that is about to expire is left to the next poll,
-// because an expiry does not end a store's delay.
-func (l *Lease) nextWithoutWake(now clock.Instant, c call, a Response) bool {
-	first := c.wait.Queued() && a.Rank == 0 // other requests get no rank
-	if !first || l.queue.lingered {
-		return false
+// noteIfNext handles a rejection by store i that may show that the next turn is ours, although no WakeNext will say so.
+func (l *Lease) noteIfNext(now clock.Instant, i int, c call, a Response) {
+	switch g := &l.queue.linger; {
+	case !c.wait.Queued() || a.Rank > 0:
+		// We are not first. Only a request for an entry gets a rank.
+	case g.tried:
+		// A long hold must cause no further requests.
+	case a.Left > 0 && a.Left <= l.q.lingerLimit(l.cfg.CallLimit):
+		// A vote that is about to expire is left to the next poll, because an expiry does not end a store's delay.
+	case len(l.q.members) > 1 && l.q.concurrentHolder(now, a):
+		// A vote as new as our attempt may be about to be yielded while the lock is held elsewhere; see lingersInQuorum.
+	default:
+		g.nextUp = g.nextUp.With(i)
 	}
-	// A vote as new as our attempt may be about to be yielded while the lock is held elsewhere; see lingersInQuorum.
-	mayBeYielded := len(l.q.members) > 1 && l.q.concurrentHolder(now, a)
-	expiresSoon := a.Left > 0 && a.Left <= l.q.lingerLimit(l.cfg.CallLimit)
-	return !expiresSoon && !mayBeYielded
+}
+
+// onWakeWhileLingering handles a notification other than a turn. Only a lingering attempt is affected.
+func (l *Lease) onWakeWhileLingering(now clock.Instant, i int, k Wake) {
+	switch g := &l.queue.linger; {
+	case !l.q.lingers():
+	case k.Kind == WakeNext:
+		l.q.RequestOne(now, i) // so that the stores' counters stay equal
+	default:
+		g.watchChanged = g.watchChanged.With(i)
+	}
+}
+
+// pollAfterLingering polls the stores whose rejection of a failed attempt may predate a change of their watch.
+func (l *Lease) pollAfterLingering(now clock.Instant) {
+	for i := range l.queue.linger.watchChanged.All() {
+		if l.q.members[i].vote == rejected {
+			l.queue.polls.places[i].pollAt = now
+		}
+	}
+	l.queue.linger.watchChanged = 0
 }
 
 // lingersInQuorum reports whether a lingering attempt can succeed without further stores. It then leaves its
@@ -60,10 +89,8 @@ func (l *Lease) useSpareTurns(now clock.Instant) {
 	if !l.q.lingers() || l.q.lingersInQuorum() {
 		return
 	}
-	for i := range l.q.members {
-		if l.queue.ready.Has(i) {
-			l.q.RequestOne(now, i)
-		}
+	for i := range l.queue.ready.All() {
+		l.q.RequestOne(now, i)
 	}
 }
 
@@ -78,9 +105,6 @@ func (q *Quorum) lingeredInVain(votes Mask) bool {
 func (c call) failedWhileLingering(a Response) bool {
 	return c.role == roleLinger && a.Outcome == Unknown
 }
-
-// sentLingering reports whether the call in flight was allowed to linger.
-func (m *member) sentLingering() bool { return m.busy() && m.call.role == roleLinger }
 
 // lingering reports whether a request is waiting in the store, and its response is not late yet.
 func (m *member) lingering() bool { return m.responseDue() && m.call.role == roleLinger && !m.slow }

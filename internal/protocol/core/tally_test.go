@@ -1,6 +1,11 @@
 package core
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorum/clock"
+)
 
 // TestTally shows how each state of a store counts in an attempt whose highest token so
 // far is 5.
@@ -41,27 +46,38 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// TestClassify shows what a response says about a place in a store's queue.
-func TestClassify(t *testing.T) {
+// TestQueueResponse shows what a response says about a place in a store's queue.
+func TestQueueResponse(t *testing.T) {
+	const now, left = clock.Instant(time.Hour), 300 * time.Millisecond
 	for _, test := range []struct {
-		name          string
-		wait          WaitKind
-		outcome       Outcome
-		queued, woken bool
-		want          placeStatus
+		name     string
+		wait     WaitKind
+		outcome  Outcome
+		entry    entryState
+		woken    bool
+		wantTurn bool
+		wantPoll clock.Instant
 	}{
-		{"behind others", WaitTake, Contended, true, false, placeBehind},
-		{"first", WaitQueue, Ready, true, false, placeFirst},
-		{"became first after the response was sent", WaitTake, Contended, true, true, placeWasFirst},
-		{"the store keeps no entry", WaitTake, Contended, false, true, placeMissing},
-		{"first, but with another ticket", WaitQueue, Ready, false, false, placeMissing},
-		{"rejected without requesting a place", WaitNone, Contended, false, false, placeBehind},
-		{"granted", WaitTake, Granted, false, false, placeNotNeeded},
-		{"no response", WaitTake, Unknown, true, true, placeUnknown},
+		{"behind others", WaitTake, Contended, entryCurrent, false, false, now.Add(left)},
+		{"first", WaitQueue, Ready, entryCurrent, false, true, Never},
+		{"became first after the response was sent", WaitTake, Contended, entryCurrent, true, true, Never},
+		{"the store keeps no entry", WaitTake, Contended, entryNone, true, false, now.Add(time.Millisecond)},
+		{"first, but with another ticket", WaitQueue, Ready, entryOutdated, false, false, now.Add(time.Millisecond)},
+		{"rejected without requesting a place", WaitNone, Contended, entryNone, false, false, now.Add(left)},
+		{"granted", WaitTake, Granted, entryNone, false, false, Never},
+		{"no response", WaitTake, Unknown, entryCurrent, true, false, now.Add(retryMin)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := classify(call{wait: test.wait}, Response{Outcome: test.outcome}, test.queued, test.woken); got != test.want {
-				t.Errorf("got %d, want %d", got, test.want)
+			l := NewLease(LeaseConfig{Config: Config{Rule: Majority(1), Queues: true, Request: Request{TTL: time.Minute}}, BackoffMax: time.Second})
+			l.ensureQueue()
+			l.refreshEntry(now)
+			l.q.members[0].entry = test.entry
+			if test.woken {
+				l.queue.woken, l.queue.ready = 1, 1
+			}
+			l.onQueueResponse(now, 0, call{wait: test.wait, sent: now}, Response{Outcome: test.outcome, Left: left})
+			if turn, poll := l.queue.ready.Has(0), l.queue.polls.places[0].pollAt; turn != test.wantTurn || poll != test.wantPoll {
+				t.Errorf("turn = %v, next poll at %v; want %v and %v", turn, poll, test.wantTurn, test.wantPoll)
 			}
 		})
 	}
