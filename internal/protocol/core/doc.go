@@ -194,7 +194,7 @@
 //
 // Start with [Quorum] in quorum.go and the phases in acquire.go. Per-store state is in member.go, and
 // the stages of a lock are in lease.go. Concurrent attempts are resolved in arbiter.go and split.go.
-// Missing votes are added in repair.go.
+// Votes are renewed in extend.go, and missing ones are added in repair.go. Waiting in the stores' queues is in lease_queue.go.
 // The timeouts of calls are chosen in timeouts.go.
 // The files testdata/*.txt are scripted exchanges between a machine and its stores, and the quickest
 // way to see a rule in action.

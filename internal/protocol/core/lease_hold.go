@@ -63,7 +63,14 @@ func (l *Lease) settleHold(now clock.Instant) {
 		return
 	}
 	if l.q.Phase() == PhaseLost {
-		l.lose(l.q.lossReason())
+		switch {
+		case l.q.membersWhere(func(m *member) bool { return m.forced }) != 0:
+			l.lose(LostForced)
+		case l.q.membersWhere(func(m *member) bool { return m.takenOver }) != 0:
+			l.lose(LostTakenOver)
+		default:
+			l.lose(LostQuorum)
+		}
 		return
 	}
 	if now >= l.watchAt {
@@ -151,11 +158,19 @@ func (l *Lease) checkExtension(now clock.Instant) {
 			every = l.q.TTL() / 3
 		}
 		l.failedRounds++
-		if timedOut := now.Sub(l.roundAt) >= l.cfg.CallLimit; !timedOut { // the stores are not merely slow; see retryLimit
+		if timedOut := now.Sub(l.roundAt) >= l.cfg.CallLimit; !timedOut { // the stores are not merely slow; see extendLimit
 			l.q.timeouts.endAtMargin = l.currentMargin() > 0
 		}
 		if every > 0 {
-			l.renewAt = now.Add(l.beforeMargin(now, min(l.pause(l.failedRounds), every/2)))
+			longest := every / 2
+			if l.currentMargin() > 0 { // use the time that the margin leaves
+				fits := l.ExpiresAt().Sub(now) / 4
+				if l.failedRounds > 1 { // the first repetition must fit with any backoff
+					fits = max(fits, l.cfg.BackoffMin)
+				}
+				longest = min(longest, fits)
+			}
+			l.renewAt = now.Add(min(l.pause(l.failedRounds), longest))
 		}
 		l.completeExtensions(false)
 		l.emit(Notice{Kind: NoticeRenewFailed})
@@ -214,7 +229,11 @@ func (l *Lease) Release(now clock.Instant) {
 	}
 	l.renewalStep = renewalNone
 	if now < l.minHoldAt {
-		l.delayRelease()
+		// The release waits until MinHold has elapsed. No renewal is needed: MinHold is at most the
+		// TTL, so the votes last long enough even if the process exits.
+		l.releaseStep = releaseDelayed
+		l.q.Lose()
+		l.emit(Notice{Kind: NoticeReleaseDelayed})
 	} else {
 		l.sendRelease(now)
 	}
@@ -268,22 +287,10 @@ func (l *Lease) dropRequests() {
 		r.extending = append(r.extending, r.extensions...)
 		r.extensions = nil
 		l.completeExtensions(false)
-		l.dropChanges()
-	}
-}
-
-// lossReason returns why the votes were lost.
-func (q *Quorum) lossReason() Reason {
-	why := LostQuorum
-	for i := range q.members {
-		switch m := &q.members[i]; {
-		case m.forced:
-			return LostForced
-		case m.takenOver:
-			why = LostTakenOver
+		for l.ChangingMode() {
+			l.endChange(false, FailureNone)
 		}
 	}
-	return why
 }
 
 // startHolding enters StageHeld for a lease that was confirmed by requests sent at from.
@@ -304,14 +311,6 @@ func (l *Lease) StartMaxHold(now clock.Instant) {
 	if l.cfg.MaxHold > 0 {
 		l.maxHoldAt = now.Add(l.cfg.MaxHold)
 	}
-}
-
-// delayRelease postpones the release until MinHold has elapsed. No renewal is needed: MinHold is
-// at most the TTL, so the votes last long enough even if the process exits.
-func (l *Lease) delayRelease() {
-	l.releaseStep = releaseDelayed
-	l.q.Lose()
-	l.emit(Notice{Kind: NoticeReleaseDelayed})
 }
 
 func (l *Lease) sendRelease(now clock.Instant) {

@@ -45,15 +45,3 @@ func (l *Lease) expiringLead() time.Duration {
 	overdue := l.q.TTL() - l.q.drift(l.q.TTL()) - l.cfg.RenewEvery - l.cfg.CallLimit
 	return max(l.cfg.Expiring, min(l.cfg.Expiring+margin, overdue))
 }
-
-// beforeMargin shortens the pause after a failed round, so that the lease uses the time that its margin leaves.
-func (l *Lease) beforeMargin(now clock.Instant, pause time.Duration) time.Duration {
-	if l.currentMargin() == 0 {
-		return pause
-	}
-	longest := l.ExpiresAt().Sub(now) / 4
-	if l.failedRounds > 1 { // the first repetition must fit with any backoff
-		longest = max(longest, l.cfg.BackoffMin)
-	}
-	return min(pause, longest)
-}

@@ -126,12 +126,14 @@ func (l *Lease) settleChange(now clock.Instant) {
 	_, won := l.q.RoundState()
 	switch r.modeStep {
 	case modeCountsReaders, modeProvesVotes:
+		alone := l.q.membersWhere(func(m *member) bool { return m.aloneInRound == l.q.round.n })
 		switch {
 		case l.inRound():
 			// The round is still counting the readers.
 		case !won:
 			l.endChange(false, FailureNoQuorum)
-		case l.q.hasOtherReaders():
+		case l.q.Readers() > 1 && !l.cfg.Rule.Met(alone):
+			// Another reader that holds the lock has a vote in every quorum, unlike one whose release has missed a store.
 			l.endChange(false, FailureHeld)
 		case r.modeStep == modeCountsReaders && l.q.provenVotes() != l.q.Votes():
 			r.modeStep = modeProvesVotes
@@ -180,17 +182,6 @@ func (l *Lease) endChange(ok bool, why Failure) {
 	}
 }
 
-// dropChanges ends all changes, because the lease has ended.
-func (l *Lease) dropChanges() {
-	l.requests.modeStep = modeWaits
-	for _, c := range l.requests.changes {
-		if c.caller != callerAnswered {
-			l.emit(Notice{Kind: NoticeChanged, Serial: c.serial})
-		}
-	}
-	l.requests.changes = nil
-}
-
 // promotion remembers the reader's lease that a promotion started from.
 type promotion struct {
 	votes  Mask              // of the reader's lease
@@ -226,12 +217,6 @@ func (q *Quorum) noteAlone(m *member, c call, a Response) {
 	}
 }
 
-// hasOtherReaders reports whether the last round may have met another reader that holds the lock. Such a reader has
-// a vote in every quorum, unlike one whose release has missed a store.
-func (q *Quorum) hasOtherReaders() bool {
-	return q.Readers() > 1 && !q.cfg.Rule.Met(q.membersWhere(func(m *member) bool { return m.aloneInRound == q.round.n }))
-}
-
 // provenVotes returns the votes that a promotion may convert. With any other, its new token could
 // hide a later holder even from a fenced resource.
 func (q *Quorum) provenVotes() Mask { return q.Votes() &^ q.unproven() }
@@ -240,7 +225,10 @@ func (q *Quorum) provenVotes() Mask { return q.Votes() &^ q.unproven() }
 // lease must be held in shared mode and still valid, with no round active. The
 // shared lease continues during the promotion and after a failure.
 func (q *Quorum) Promote(now clock.Instant) {
-	q.promotion = &promotion{votes: q.provenVotes(), token: q.targetToken, limit: promotionLimit(q.cfg, q.quorumRoundTrip())}
+	// The calls get twice the response time of the round that counted the readers, because a conversion that
+	// times out costs the reader its vote.
+	limit := max(q.cfg.CallLimit, min(2*q.quorumRoundTrip(), q.cfg.AttemptTimeout/3))
+	q.promotion = &promotion{votes: q.provenVotes(), token: q.targetToken, limit: limit}
 	q.kind, q.mode = Convert, Exclusive
 	q.attempt++
 	q.phase = PhaseAcquiring
@@ -311,12 +299,9 @@ func (q *Quorum) demoteVotes(now clock.Instant, ttl time.Duration) {
 	q.attempt++
 	q.mode, q.phase = Shared, PhaseHeld
 	q.startRound(now, ttl)
-	for i := range q.members {
-		m := &q.members[i]
-		m.want = wantNothing
-		if m.vote == granted {
-			q.request(now, i, wantDemote)
-		}
+	q.dropWants()
+	for i := range q.Votes().All() {
+		q.request(now, i, wantDemote)
 	}
 }
 

@@ -24,9 +24,7 @@ func (q *Quorum) lose() {
 	q.phase = PhaseLost
 	q.round.end()
 	q.promotion = nil
-	for i := range q.members {
-		q.members[i].want = wantNothing
-	}
+	q.dropWants()
 }
 
 // Release releases the lease at every store that may have a vote for it.
@@ -59,11 +57,9 @@ func (q *Quorum) ReleaseAs(now clock.Instant, attempt uint32) {
 
 func (q *Quorum) releaseAll(now clock.Instant) {
 	for i := range q.members {
-		if q.members[i].mayHold() {
-			q.members[i].scheduleRelease(now, q.cfg.ReleaseLimit)
+		if m := &q.members[i]; m.mayHold() {
+			m.scheduleRelease(now, q.cfg.ReleaseLimit)
 		}
-	}
-	for i := range q.members {
 		q.flush(now, i)
 	}
 }
@@ -121,14 +117,6 @@ func (q *Quorum) shortenReleaseDeadline(now clock.Instant) {
 		if m := &q.members[i]; m.releaseDue {
 			m.releaseUntil = min(m.releaseUntil, now.Add(closeGrace))
 		}
-	}
-}
-
-// onReleasedStep handles the ReadStep response of a store whose vote was missing. A store in
-// quarantine has admitted no other client since it lost the vote.
-func (q *Quorum) onReleasedStep(i int, a Response) {
-	if a.Step.Quarantine != "" {
-		q.goneVotes = q.goneVotes.Without(i)
 	}
 }
 

@@ -61,8 +61,13 @@ func (q *Quorum) mayRepair(i int) bool {
 		return false // another request comes first
 	case q.inDoubt() && m.token > q.targetToken:
 		return false // the counter may be that of a later holder
+	case q.skipOptional(i):
+		// The estimate of an unhealthy store may be out of date, and a lease without that store's vote tolerates one
+		// failure fewer. The store is therefore skipped only while other calls are testing it, so that requests do
+		// not pile up if it hangs, and only if the lease can be renewed without it.
+		return q.idle.Has(i) || !q.cfg.Rule.Met(q.Votes()&^q.unhealthy)
 	}
-	return !q.skipRepair(i)
+	return true
 }
 
 // repairing reports whether a repair of m is in flight. Even one that was sent before the round may
@@ -102,14 +107,6 @@ func (q *Quorum) noteMissing(m *member, a Response) {
 // inDoubt reports whether there is a challenge, including one that a quarantine may still explain.
 func (q *Quorum) inDoubt() bool {
 	return q.challenged || q.membersWhere(func(m *member) bool { return m.absence == absenceSuspect }) != 0
-}
-
-// onSuspectStep withdraws the challenge of a store that is in quarantine, and otherwise makes it final.
-func (q *Quorum) onSuspectStep(m *member, a Response) {
-	if m.absence == absenceSuspect {
-		m.absence = absenceVanished
-		q.challenged = q.challenged || a.Step.Quarantine == ""
-	}
 }
 
 // retryRepair handles a store that has rejected a held lease, and decides when to ask it again.
@@ -155,14 +152,8 @@ func (q *Quorum) backfillAt() clock.Instant {
 	return q.repairAt
 }
 
-// backfill requests the votes of the working stores that lack one, if that is due.
+// backfill requests the votes of the working stores that lack one.
 func (q *Quorum) backfill(now clock.Instant) {
-	if now >= q.backfillAt() {
-		q.requestMissingVotes(now)
-	}
-}
-
-func (q *Quorum) requestMissingVotes(now clock.Instant) {
 	q.repairAt = Never
 	q.repairPauses = min(q.repairPauses+1, maxBackoffDoublings)
 	for i := range q.members {
@@ -185,7 +176,7 @@ func (l *Lease) Backfill(now clock.Instant, serial uint32) {
 	l.expire(now)
 	l.ensureRequests().backfill = serial
 	if l.q.phase == PhaseHeld {
-		l.q.requestMissingVotes(now)
+		l.q.backfill(now)
 	}
 	l.settle(now)
 }

@@ -8,7 +8,8 @@ import (
 
 // This file selects the timeout of each call. It is normally CallLimit, but grows on slow stores (timeouts.go) and
 // shrinks when time is short. For example, a request for a vote gets only 300 ms if its attempt ends then. A store that
-// took 1.5 s to grant a vote despite a CallLimit of 1 s gets 3 s for the release.
+// took 1.5 s to grant a vote despite a CallLimit of 1 s gets 3 s for the release. I1 and I2 are invariants in the
+// package comment.
 
 // callLimit returns the timeout of a call that is about to be sent to store i.
 func (q *Quorum) callLimit(now clock.Instant, i int, verb Verb, kind Kind) time.Duration {
@@ -30,7 +31,9 @@ func (q *Quorum) acquireLimit() time.Duration {
 	if q.Promoting() {
 		return q.promotion.limit
 	}
-	return q.timeouts.acquireLimit(q.cfg, q.ttl)
+	// The first calls have the usual timeout, and so report an outage. It does not grow beyond a third
+	// of the TTL, because the lease could not be renewed on slower stores.
+	return max(q.cfg.CallLimit, min(q.cfg.CallLimit<<q.timeouts.acquireDoublings, q.ttl/3))
 }
 
 // lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.
@@ -38,10 +41,27 @@ func (q *Quorum) lengthened() bool { return q.acquireLimit() > q.cfg.CallLimit }
 
 // extendLimit returns the timeout of a renewal or demotion in store i.
 func (q *Quorum) extendLimit(now clock.Instant, i int) time.Duration {
-	left := q.until.Sub(now)
-	limit := renewalLimit(q.cfg, left)
-	if q.retrying() {
-		limit = q.timeouts.retryLimit(q.cfg, left, q.margin, q.hedgeAfter(i))
+	limit, left := q.cfg.CallLimit, q.until.Sub(now)
+	// While every round has timed out, the stores may only be slow, and need the time that a margin would take.
+	// After any other failure, the time for retries ends at the margin.
+	forRetries := left
+	if q.timeouts.endAtMargin {
+		forRetries -= q.margin
+	}
+	switch reserve := q.cfg.RenewalReserve; {
+	case !q.retrying():
+		if reserve > 0 && left > reserve { // a lost request must leave time to repeat the renewal
+			limit = min(limit, left-reserve)
+		}
+	case q.timeouts.endAtMargin && forRetries/2 < limit:
+		limit = max(forRetries/2, q.hedgeAfter(i), limit/4) // not below the time that the store is expected to need
+	default:
+		// The timeout doubles with each failed round, so that stores that have become slow can still renew the lease.
+		// But a call on a dead connection uses its whole timeout and blocks the next one (I1). The timeout therefore
+		// leaves half of the remaining time for further rounds. Beyond four times CallLimit, it also leaves time for a
+		// release that has to wait for the call (I2).
+		longest := min(max(4*limit, q.cfg.ReleaseLimit-limit), forRetries/2)
+		limit = max(limit, min(limit<<q.timeouts.roundDoublings, longest))
 	}
 	if q.round.n == 1 { // a slow acquisition leaves too little time to fail a few rounds first
 		limit = max(limit, min(q.limitAfterSlowGrant(&q.members[i]), left/2))
