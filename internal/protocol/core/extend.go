@@ -132,14 +132,15 @@ func (q *Quorum) onExtendResponse(now clock.Instant, i int, c call, a Response) 
 func (q *Quorum) loseVote(i int, a Response) {
 	m := &q.members[i]
 	m.vote = rejected
-	if q.phase == PhaseHeld && !m.lapsed {
+	if q.phase == PhaseHeld && !m.lapsed { // it cannot have expired
 		m.absence = max(m.absence, absenceVanished)
 	} else {
 		m.absence = absenceHarmless
 	}
-	q.round.forced = q.round.forced.Without(i)
 	if a.Forced {
 		q.round.forced = q.round.forced.With(i)
+	} else {
+		q.round.forced = q.round.forced.Without(i)
 	}
 	q.noteMissing(m, a)
 }

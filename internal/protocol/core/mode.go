@@ -197,7 +197,8 @@ func (q *Quorum) Mode() Mode {
 	if q.Promoting() {
 		return Shared
 	}
-	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active() && q.membersWhere(func(m *member) bool { return m.busy() && m.call.role == roleDemote }) != 0 {
+	demoting := func(m *member) bool { return m.busy() && m.call.role == roleDemote }
+	if q.cfg.Bugs.has(BugDemoteLate) && q.round.active() && q.membersWhere(demoting) != 0 {
 		return Exclusive
 	}
 	return q.mode
