@@ -81,7 +81,7 @@ func (l *Lease) pollQueues(now clock.Instant) {
 		scheduled := w.places[i].pollAt != Never || ready.Has(i) || m.busy()
 		forgotten := !scheduled && m.lastAttempt != 0 && m.lastAttempt < l.q.attempt
 		// During an outage the ticket keeps changing (see settleQueue), and the order does not matter yet.
-		needsTicket := m.entry == entryOutdated && l.lastFailure != FailureNoQuorum
+		needsTicket := l.q.entry.outdated.Has(i) && l.lastFailure != FailureNoQuorum
 		if due.Has(i) || joins || forgotten || needsTicket {
 			w.places[i].pollAt = Never
 			l.q.PollQueue(now, i)

@@ -53,25 +53,27 @@ func TestQueueResponse(t *testing.T) {
 		name     string
 		wait     WaitKind
 		outcome  Outcome
-		entry    entryState
+		queued   bool
 		woken    bool
 		wantTurn bool
 		wantPoll clock.Instant
 	}{
-		{"behind others", WaitTake, Contended, entryCurrent, false, false, now.Add(left)},
-		{"first", WaitQueue, Ready, entryCurrent, false, true, Never},
-		{"became first after the response was sent", WaitTake, Contended, entryCurrent, true, true, Never},
-		{"the store keeps no entry", WaitTake, Contended, entryNone, true, false, now.Add(time.Millisecond)},
-		{"first, but with another ticket", WaitQueue, Ready, entryOutdated, false, false, now.Add(time.Millisecond)},
-		{"rejected without requesting a place", WaitNone, Contended, entryNone, false, false, now.Add(left)},
-		{"granted", WaitTake, Granted, entryNone, false, false, Never},
-		{"no response", WaitTake, Unknown, entryCurrent, true, false, now.Add(retryMin)},
+		{"behind others", WaitTake, Contended, true, false, false, now.Add(left)},
+		{"first", WaitQueue, Ready, true, false, true, Never},
+		{"became first after the response was sent", WaitTake, Contended, true, true, true, Never},
+		{"the store keeps no entry", WaitTake, Contended, false, true, false, now.Add(time.Millisecond)},
+		{"first, but with another ticket", WaitQueue, Ready, false, false, false, now.Add(time.Millisecond)},
+		{"rejected without requesting a place", WaitNone, Contended, false, false, false, now.Add(left)},
+		{"granted", WaitTake, Granted, false, false, false, Never},
+		{"no response", WaitTake, Unknown, true, true, false, now.Add(retryMin)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := NewLease(LeaseConfig{Config: Config{Rule: Majority(1), Queues: true, Request: Request{TTL: time.Minute}}, BackoffMax: time.Second})
 			l.ensureQueue()
 			l.refreshEntry(now)
-			l.q.members[0].entry = test.entry
+			if test.queued {
+				l.q.entry.stores = 1
+			}
 			if test.woken {
 				l.queue.woken, l.queue.ready = 1, 1
 			}
