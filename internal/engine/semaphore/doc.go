@@ -4,5 +4,4 @@
 //
 //   - [Lines] decides which of a Locker's calls may contact the stores.
 //   - [Waiter] decides whether a call waits in order.
-//   - [Surplus] tracks the slots and queue entries that are still being released.
 package semaphore

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -157,6 +158,33 @@ func TestTryAcquireGetsTheSurplusSlotsOfAnEarlierSearch(t *testing.T) {
 	}
 }
 
+// All slots become free together, so the waiter wins several of them.
+func TestTryAcquireGetsTheSurplusSlotsOfAnEarlierWait(t *testing.T) {
+	for _, latency := range []time.Duration{0, 10 * time.Millisecond} {
+		for n := 2; n <= 6; n++ {
+			testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+				l, view := ownView(b)
+				for _, link := range view {
+					link.Set(storetest.Always(storetest.Latency(latency), storetest.LateReply(latency)))
+				}
+				var releases sync.WaitGroup
+				for _, lease := range occupySlots(b, n) {
+					releases.Go(func() {
+						time.Sleep(3 * time.Second)
+						_ = lease.Release(t.Context())
+					})
+				}
+				slots := testbed.MustSlots(t, l, n)
+				if _, err := slots.Acquire(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				releases.Wait()
+				fillSlots(t, slots, n-1)
+			})
+		}
+	}
+}
+
 // abandonWait lets a call give up in the queues of all n slots, and returns the leases that hold them.
 func abandonWait(b *testbed.Bed, slots *quorum.Slots, n int) []*quorum.Lease {
 	held := occupySlots(b, n)
@@ -196,33 +224,20 @@ func TestTryAcquireDoesNotWaitForAWithdrawalFromAFailedMinority(t *testing.T) {
 	})
 }
 
-func TestWaitForSurplusSlotsEndsWithCallLimitOrClose(t *testing.T) {
-	const n, callLimit, slack = 20, 500 * time.Millisecond, 50 * time.Millisecond
-	for _, closeAfter := range []time.Duration{time.Minute, 10 * time.Millisecond} {
-		for range 20 { // the order of a search is random
-			testbed.InBubble(t, 1, func(t *testing.T, b *testbed.Bed) {
-				l, view := ownView(b, quorum.CallLimit(callLimit), quorum.InFlight(1))
-				view[0].Set(storetest.On(func(c storetest.Call) bool {
-					return c.Verb == storetest.VerbRelease
-				}, storetest.Hang()))
-				defer view[0].Set()
-				go testbed.Must(t, l, "other").Release(t.Context()) // keeps the releases of surplus slots from being sent
-				synctest.Wait()
-				closing, cancel := context.WithTimeout(t.Context(), 2*closeAfter)
-				defer cancel()
-				defer time.AfterFunc(closeAfter, func() { _ = l.Close(closing) }).Stop()
-				// The deadline cuts off a longer wait.
-				ctx, stop := context.WithTimeout(t.Context(), min(callLimit, closeAfter)+slack)
-				defer stop()
-				var err error
-				for i := 0; i < n && err == nil; i++ {
-					_, err = testbed.MustSlots(t, l, n).TryAcquire(ctx)
+func TestSurplusSlotWhoseReleaseHangsIsNotReportedAsHeld(t *testing.T) {
+	const n, callLimit = 20, 500 * time.Millisecond
+	for range 20 { // the order of a search is random
+		testbed.InBubble(t, 1, func(t *testing.T, b *testbed.Bed) {
+			l, view := ownView(b, quorum.CallLimit(callLimit))
+			view[0].Set(storetest.On(func(c storetest.Call) bool { return c.Verb == storetest.VerbRelease }, storetest.Hang()))
+			defer view[0].Set()
+			for range n {
+				began := time.Now()
+				_, err := testbed.MustSlots(t, l, n).TryAcquire(t.Context())
+				if took := time.Since(began); (err != nil && !errors.Is(err, quorum.ErrNoQuorum)) || took > 3*callLimit {
+					t.Errorf("TryAcquire = %v after %v, want a slot or ErrNoQuorum", err, took)
 				}
-				closedInTime := errors.Is(err, quorum.ErrClosed) && ctx.Err() == nil
-				if err != nil && !errors.Is(err, quorum.ErrNoQuorum) && !closedInTime {
-					t.Errorf("with Close after %v: TryAcquire = %v", closeAfter, err)
-				}
-			})
-		}
+			}
+		})
 	}
 }
