@@ -96,3 +96,16 @@ func (l *Lease) adjustLimit(now clock.Instant) {
 		l.q.timeouts.acquireDoublings = limitDoublings[g.step]
 	}
 }
+
+// RestartCall gives a call in flight its whole timeout again, because its store has responded and the driver needs
+// another round trip. The validity of a lease does not depend on that timeout.
+func (l *Lease) RestartCall(now clock.Instant, store int, seq uint32) {
+	m := &l.q.members[store]
+	if !m.responseDue() || m.call.seq != seq {
+		return
+	}
+	m.call.sent, m.call.limit = now, now.Add(m.call.limit.Sub(m.call.sent))
+	if m.awaited() {
+		m.giveUpAt = min(m.call.limit, l.q.deadline())
+	}
+}

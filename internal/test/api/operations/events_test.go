@@ -548,3 +548,30 @@ func TestEventsReportHowLongWaitersWaited(t *testing.T) {
 		testbed.Within(t, "the total holding time", held, 4*time.Second, 4100*time.Millisecond)
 	})
 }
+
+// The program holds a mutex around TryAcquire, and its observer takes that mutex to count failures.
+func TestObserverOfAFailureMayWaitForTheCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := storetest.Servers(3)
+		holder, _ := storetest.NewProcess(t, servers)
+		testbed.Must(t, holder, "k")
+		returned, observed := make(chan struct{}), make(chan struct{})
+		locks, links := storetest.NewProcess(t, servers, quorum.Observe(func(e quorum.Event) {
+			if e.Kind != quorum.EventFailed {
+				return
+			}
+			defer close(observed)
+			select {
+			case <-returned:
+			case <-time.After(time.Hour):
+				t.Error("TryAcquire and its observer wait for each other")
+			}
+		}))
+		for _, link := range links {
+			link.Set(storetest.Always(storetest.Latency(time.Millisecond)))
+		}
+		_, _ = locks.TryAcquire(t.Context(), "k")
+		close(returned)
+		<-observed
+	})
+}
