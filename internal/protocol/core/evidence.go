@@ -6,10 +6,9 @@ import (
 	"github.com/quorumlock/quorum/clock"
 )
 
-// A rejection does not prove that the lock is held. For example, two attempts may each get a part of the votes, reject
-// each other and both fail. Or the first waiter in a store's queue has crashed, and the store reserves the free lock for
-// it until its turn expires. This file tells the Locker what the responses to a failed acquisition show, so that it can
-// repeat the acquisition or withhold ErrHeld.
+// A rejection does not prove that the lock is held. For example, the first waiter in a store's queue has crashed, and
+// the store reserves the free lock for it until its turn expires. This file tells the Locker what the responses to a
+// failed acquisition show, so that it can repeat the acquisition or withhold ErrHeld.
 
 // evidence summarizes the responses to all attempts of a lease.
 type evidence struct {
@@ -64,13 +63,6 @@ func (l *Lease) lookForHolder(now clock.Instant, p *queuePlace, a Response) {
 func (l *Lease) HeardTooFew() bool {
 	responded := l.evidence.responded
 	return responded != 0 && !l.cfg.Rule.Met(responded) && !l.q.ruledOutByRejections()
-}
-
-// MayHaveSplit reports whether a failed attempt had a vote that may have kept a concurrent attempt from a quorum.
-// That is ruled out if the competitors have a quorum without it, or if their votes are too old for an attempt.
-func (l *Lease) MayHaveSplit() bool {
-	competitors := l.q.membersWhere(func(m *member) bool { return m.retriable() && !m.oldHolder })
-	return l.evidence.voted && competitors != 0 && !l.q.outvoted()
 }
 
 // ConfirmsMismatch reports whether the sets that the stores serve show that a client of the set own is configured

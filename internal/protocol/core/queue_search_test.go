@@ -111,6 +111,8 @@ type queueScope struct {
 	modes  [waiters]core.Mode
 	third  bool // three clients instead of two
 	linger bool // the stores delay a request until its owner's turn
+	single bool // the clients make single attempts instead of waiting, and one of them must get the lock
+	down   core.Mask
 	left   queueBudget
 	bound  time.Duration // the time within which every client must have held and released the lock
 	bugs   core.Bugs
@@ -134,11 +136,13 @@ type queueCall struct {
 }
 
 type queueClient struct {
-	l        *core.Lease
-	calls    [nodes]queueCall
-	acquired bool
-	crashed  bool
+	l       *core.Lease
+	calls   [nodes]queueCall
+	crashed bool
 }
+
+// mayAcquire reports whether the client has held the lock or still can.
+func (c queueClient) mayAcquire() bool { return !c.crashed && c.l.Stage() != core.StageFailed }
 
 type queueWake struct {
 	client, node int
@@ -172,6 +176,9 @@ func (sc *queueScope) start() (*queueState, error) {
 			Request: core.Request{
 				Key: key, Mode: sc.modes[i], Order: sc.order, Set: 1, TTL: queueTTL, MaxTTL: queueTTL, Owner: core.Owner{ID: core.ID{byte(i + 1)}},
 			},
+		}
+		if sc.single {
+			c.Wait, c.Queues, c.Seed = 0, false, uint64(i)
 		}
 		st.clients[i].l = core.NewLease(c)
 		for s := range nodes {
@@ -214,9 +221,12 @@ func (st *queueState) drive(sc *queueScope, i int, event func(l *core.Lease, now
 		c.calls[call.Store] = f
 	}
 	for _, n := range c.l.Notices() {
-		if n.Kind == core.NoticeLost || n.Kind == core.NoticeFailed {
+		if n.Kind == core.NoticeLost || (n.Kind == core.NoticeFailed && !sc.single) {
 			return fmt.Errorf("client %s lost the lock or failed to acquire it", letter(i))
 		}
+	}
+	if !slices.ContainsFunc(st.clients[:], queueClient.mayAcquire) && sc.single {
+		return fmt.Errorf("the lock is free, but every client has failed")
 	}
 	holders := 0
 	for j := range st.clients {
@@ -296,11 +306,11 @@ func (st *queueState) moves() (all []queueMove) {
 	return append(all, early...)
 }
 
-// done reports whether every surviving client has held the lock and has nothing left to do.
+// done reports whether every surviving client has held the lock or failed, and has nothing left to do.
 func (st *queueState) done() bool {
 	for i := range st.clients {
 		c := &st.clients[i]
-		if !c.crashed && (!c.acquired || !c.l.Done()) {
+		if !c.crashed && !c.l.Done() {
 			return false
 		}
 		for s := range c.calls {
@@ -340,7 +350,6 @@ func (st *queueState) play(sc *queueScope, m queueMove) (*queueState, error) {
 	case "loses the response":
 		st.left.Response--
 	case "releases":
-		c.acquired = true
 		return st, st.drive(sc, m.client, (*core.Lease).Release)
 	case "crashes":
 		st.left.Crash--
@@ -361,6 +370,10 @@ func (st *queueState) play(sc *queueScope, m queueMove) (*queueState, error) {
 // deliver executes a request at its store, and sends the notifications.
 func (st *queueState) deliver(sc *queueScope, i, s int) {
 	f := &st.clients[i].calls[s]
+	if sc.down.Has(s) {
+		f.response = &core.Response{Outcome: core.Undelivered}
+		return
+	}
 	store := st.stores[s].Clone()
 	st.stores[s] = store
 	r := *f.req
@@ -416,7 +429,7 @@ func (st *queueState) hash() uint64 {
 	for i := range st.clients {
 		c := &st.clients[i]
 		b = c.l.Append(b, st.now)
-		b = append(b, bit(c.acquired), bit(c.crashed))
+		b = append(b, bit(c.crashed))
 		for s := range c.calls {
 			f := &c.calls[s]
 			if f.req == nil {

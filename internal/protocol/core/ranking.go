@@ -15,11 +15,3 @@ func RankingOf(order ...int) Ranking {
 
 // At returns the member at position n, counted from 0.
 func (r Ranking) At(n int) int { return int(r >> (4 * n) & 15) }
-
-// before returns the members that precede member i.
-func (r Ranking) before(i int) (s Mask) {
-	for n := 0; r.At(n) != i; n++ {
-		s = s.With(r.At(n))
-	}
-	return s
-}

@@ -116,7 +116,7 @@ func (q *Quorum) retryRepair(now clock.Instant, i int, c call, a Response) {
 	onlyCounterInWay := c.kind == Repair && advanced && a.Left == 0
 	q.noteMissing(m, a)
 	switch {
-	case q.cfg.Nested || !m.retriable():
+	case q.cfg.Nested || !m.contended():
 		// The next round asks again.
 	case onlyCounterInWay && q.mayRepair(i):
 		if c.floor > q.targetToken {

@@ -36,6 +36,18 @@ func (q *Quorum) acquireLimit() time.Duration {
 	return max(q.cfg.CallLimit, min(q.cfg.CallLimit<<q.timeouts.acquireDoublings, q.ttl/3))
 }
 
+// quorumRoundTrip returns the response time of the fastest quorum, or 0 if no quorum has responded.
+func (q *Quorum) quorumRoundTrip() (roundTrip time.Duration) {
+	for i := range q.members {
+		took := q.members[i].took
+		asFast := q.membersWhere(func(m *member) bool { return (m.vote == granted || m.outcome == Contended) && m.took <= took })
+		if q.cfg.Rule.Met(asFast) && (roundTrip == 0 || took < roundTrip) {
+			roundTrip = max(took, 1)
+		}
+	}
+	return roundTrip
+}
+
 // lengthened reports whether the calls of an acquisition have a longer timeout than CallLimit.
 func (q *Quorum) lengthened() bool { return q.acquireLimit() > q.cfg.CallLimit }
 
