@@ -19,15 +19,15 @@ const idlePoll = 5 * time.Millisecond
 var errDialLeft = errors.New("the request no longer waits for this connection")
 
 // dial returns an idle or new connection, unless the request has left in the meantime.
-func (s *session) dial(ctx context.Context) (*sql.Conn, error) {
+func (s *session) dial(ctx context.Context) (*sql.Conn, func(), error) {
 	s.dialing.Store(true)
-	conn, err := s.db.Conn(ctx)
+	conn, done, err := s.db.Conn(ctx)
 	awaited := s.dialing.Swap(false)
 	if err == nil && !awaited {
-		_ = conn.Close() // returns it to the pool
-		return nil, errDialLeft
+		done() // returns it to the pool
+		return nil, nil, errDialLeft
 	}
-	return conn, err
+	return conn, done, err
 }
 
 // await waits until done is closed or the caller gives up. If it leaves a stalled dial instead, it returns

@@ -22,7 +22,7 @@ func (s *Store) CheckInspection(engine, cluster string) error {
 // OpenIdleConnections leaves at least n connections in the pool.
 func (s *Store) OpenIdleConnections(t *testing.T, n int) {
 	for range n {
-		conn, err := s.table.db.Conn(t.Context())
+		conn, err := s.table.db.DB.Conn(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -69,19 +69,19 @@ func (u *lastUses) roundTrip() time.Duration {
 
 // connect returns a connection that is new, has responded recently or has not failed a test. After a failed
 // test it closes the other untrusted ones that it gets, because there is no time to test each. The caller
-// must decrement inUse when it closes the connection.
-func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
+// must decrement inUse when it returns the connection.
+func (s *session) connect(ctx context.Context) (*sql.Conn, func(), error) {
 	failed := false
 	for idle := s.db.Stats().Idle; ; idle = min(idle-1, s.db.Stats().Idle) {
 		began := time.Now()
-		conn, err := s.dial(ctx)
+		conn, done, err := s.dial(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		s.inUse.Add(1)
 		if idle == 0 { // the connection is new, or another request has just returned it
 			s.uses.noteRoundTrip(time.Since(began) / handshakeRoundTrips)
-			return conn, nil
+			return conn, done, nil
 		}
 		err = conn.Raw(func(raw any) error {
 			if s.uses.trusts(raw) {
@@ -93,8 +93,9 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, error) {
 			return s.ping(ctx, raw)
 		})
 		if err == nil {
-			return conn, nil
+			return conn, done, nil
 		}
+		done()
 		s.inUse.Add(-1)
 		failed = true
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/storekit/sqlpool"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 // reconnected after each timeout would pile up waiting statements until the server had no connection left. A request
 // whose caller has given up therefore keeps its turn and its connection until the server responds.
 type pool struct {
-	db    *sql.DB
+	db    *sqlpool.Pool
 	owned bool // Opener created db, so its sessions have known settings
 	// turns admits requests in order. database/sql picks a waiter at random, so in a burst of renewals
 	// some would wait several times longer than the rest.
@@ -56,7 +57,11 @@ type pool struct {
 }
 
 func newPool(db *sql.DB, owned bool, limit int) *pool {
-	p := &pool{db: db, owned: owned, turns: make(chan struct{}, limit), maxIdle: limit}
+	extra := sqlpool.MaxExtra
+	if owned {
+		extra = 0
+	}
+	p := &pool{db: sqlpool.New(db, extra), owned: owned, turns: make(chan struct{}, limit), maxIdle: limit}
 	p.closed, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -154,12 +159,12 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 // run calls f on a connection. After most errors it closes the connection, which may be in a
 // transaction, have the store's settings or lead to a demoted primary.
 func (s *session) run(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
-	conn, err := s.connect(ctx)
+	conn, done, err := s.connect(ctx)
 	if err != nil {
 		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
 	defer s.inUse.Add(-1)
-	defer conn.Close()
+	defer done()
 	s.connected.Store(true)
 	rawErr := conn.Raw(func(raw any) error {
 		s.conn, _ = raw.(connection)

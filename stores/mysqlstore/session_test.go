@@ -307,3 +307,20 @@ func TestNewClientTakesOverAtTheExpiry(t *testing.T) {
 		})
 	})
 }
+
+func TestExhaustedPool(t *testing.T) {
+	onBoth(t, func(t *testing.T, f *flavor) {
+		db := pool(t, f.shared(t).Addr, "")
+		db.SetMaxOpenConns(1)
+		s, r := voting(t, setUp(t, onPool(t, db, newName()))), newRequest("k")
+		acceptance.MustAcquire(t, s, r)
+		taken, err := db.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer taken.Close()
+		r.Limit = 20 * time.Second
+		acceptance.MustExtend(t, s, r)
+		acceptance.MustRelease(t, s, r)
+	})
+}

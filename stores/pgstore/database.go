@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/quorumlock/quorum/internal/storekit/sqlpool"
 )
 
 // database is what a store needs from a pgx pool or a *sql.DB.
@@ -22,8 +24,6 @@ type database interface {
 	dial(ctx context.Context) (*pgx.Conn, func(), error)
 	// stats counts the open connections.
 	stats() (idle, busy int)
-	// exhausted reports whether every connection that the pool allows is in use.
-	exhausted() bool
 	// pingIdle closes the idle connections that do not respond before ctx is done.
 	pingIdle(ctx context.Context)
 	// reset closes the idle connections, and if possible the others once they are idle.
@@ -110,100 +110,32 @@ func queryRow(ctx context.Context, c *pgx.Conn, q query) error {
 	return run(pgx.QueryExecModeExec)
 }
 
-// pgxPool is a [database] on a pgx pool.
-//
-// A silent server can block every slot of a pool long after a failover: pgx spends up to
-// 15 s closing a connection that timed out, and by default two minutes opening one. Until
-// the pool supplies a connection again, calls therefore use a few temporary ones.
+// pgxPool is a [database] on a pgx pool that the application does not use.
 type pgxPool struct {
-	pool      *pgxpool.Pool
-	hedges    bool          // the pool uses a hostOrder
-	stalled   atomic.Bool   // a call failed, and the pool has supplied no connection since
-	temporary chan struct{} // holds an element for each temporary connection
-}
-
-const (
-	maxTemporary = 2
-	stalledWait  = 50 * time.Millisecond // for a slot in a stalled pool
-)
-
-func newPGXPool(pool *pgxpool.Pool) *pgxPool {
-	return &pgxPool{pool: pool, temporary: make(chan struct{}, maxTemporary)}
+	pool   func() *pgxpool.Pool
+	hedges bool // the pool uses a hostOrder
 }
 
 func (p *pgxPool) conn(ctx context.Context) (conn, error) {
-	for {
-		wait, full := p.nextWait()
+	for pool := p.pool(); ; {
 		attempt, cancel := ctx, func() {}
-		if wait > 0 {
-			attempt, cancel = context.WithTimeout(ctx, wait)
+		if p.hedges && pool.Stat().IdleConns() == 0 {
+			attempt, cancel = context.WithTimeout(ctx, hedgeDelay)
 		}
-		c, err := p.pool.Acquire(attempt)
+		c, err := pool.Acquire(attempt)
 		expired := attempt.Err() != nil
 		cancel()
 		if err == nil {
-			p.stalled.Store(false)
 			return pgxConn{c.Conn(), c.Release}, nil
-		}
-		if ctx.Err() == context.DeadlineExceeded {
-			p.stalled.Store(true)
 		}
 		if !expired || ctx.Err() != nil {
 			return nil, err
 		}
-		if full {
-			select {
-			case p.temporary <- struct{}{}:
-				return p.dialTemporary(ctx)
-			default:
-			}
-		}
 	}
-}
-
-// nextWait returns how long to wait for the pool before trying something else, or 0 for no
-// limit. full reports that the pool is stalled and has no free slot.
-func (p *pgxPool) nextWait() (wait time.Duration, full bool) {
-	stalled := p.stalled.Load()
-	if !stalled && !p.hedges {
-		return 0, false
-	}
-	switch stat := p.pool.Stat(); {
-	case stat.IdleConns() > 0:
-	case stalled && stat.TotalConns() >= stat.MaxConns():
-		return stalledWait, true
-	case p.hedges:
-		return hedgeDelay, false
-	}
-	return 0, false
-}
-
-// dialTemporary opens a connection for one call. The caller has added to p.temporary.
-func (p *pgxPool) dialTemporary(ctx context.Context) (conn, error) {
-	c, end, err := p.dial(ctx)
-	if err != nil {
-		<-p.temporary
-		return nil, err
-	}
-	config := p.pool.Config()
-	temporary := pgxConn{c, func() {
-		if config.BeforeClose != nil {
-			config.BeforeClose(c)
-		}
-		end()
-		<-p.temporary
-	}}
-	if config.AfterConnect != nil { // it may set the role
-		if err := config.AfterConnect(ctx, c); err != nil {
-			temporary.done()
-			return nil, err
-		}
-	}
-	return temporary, nil
 }
 
 func (p *pgxPool) dial(ctx context.Context) (*pgx.Conn, func(), error) {
-	config := p.pool.Config()
+	config := p.pool().Config()
 	if config.BeforeConnect != nil { // it may set a short-lived password
 		if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
 			return nil, nil, err
@@ -213,14 +145,13 @@ func (p *pgxPool) dial(ctx context.Context) (*pgx.Conn, func(), error) {
 }
 
 func (p *pgxPool) stats() (idle, busy int) {
-	stat := p.pool.Stat()
+	stat := p.pool().Stat()
 	return int(stat.IdleConns()), int(stat.AcquiredConns())
 }
 
 func (p *pgxPool) pingIdle(ctx context.Context) {
-	p.stalled.Store(true)
 	var all sync.WaitGroup
-	for _, c := range p.pool.AcquireAllIdle(ctx) {
+	for _, c := range p.pool().AcquireAllIdle(ctx) {
 		all.Go(func() {
 			defer c.Release()
 			if c.Ping(ctx) != nil {
@@ -232,7 +163,20 @@ func (p *pgxPool) pingIdle(ctx context.Context) {
 	all.Wait()
 }
 
-func (p *pgxPool) reset() { p.pool.Reset() }
+// freeingSlot extends a BeforeClose hook, which may be nil. After a timeout, pgx would keep the connection's slot for
+// 15 s while it waits for the server, so a gateway that drops connections silently could block a small pool.
+func freeingSlot(hook func(*pgx.Conn)) func(*pgx.Conn) {
+	return func(c *pgx.Conn) {
+		if socket := c.PgConn().Conn(); c.IsClosed() {
+			time.AfterFunc(closeLimit, func() { _ = socket.Close() }) // exits when the socket is closed
+		}
+		if hook != nil {
+			hook(c)
+		}
+	}
+}
+
+func (p *pgxPool) reset() { p.pool().Reset() }
 
 type pgxConn struct {
 	*pgx.Conn
@@ -255,16 +199,14 @@ func (c pgxConn) done()    { c.release() }
 
 // sqlDB is a [database] on a *sql.DB.
 type sqlDB struct {
-	db  *sql.DB
-	pgx bool // the driver is pgx's
-
-	overflow *overflow
-	checked  *atomic.Bool // it does not appear to draw on a pgx pool
+	db      *sqlpool.Pool
+	pgx     bool         // the driver is pgx's
+	checked *atomic.Bool // it does not appear to draw on a pgx pool
 }
 
 // dial copies the settings of a connection from the pool, because database/sql does not expose its DSN.
 func (d sqlDB) dial(ctx context.Context) (*pgx.Conn, func(), error) {
-	c, err := d.db.Conn(ctx)
+	c, done, err := d.db.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -277,7 +219,7 @@ func (d sqlDB) dial(ctx context.Context) (*pgx.Conn, func(), error) {
 		config = std.Conn().Config()
 		return nil
 	})
-	_ = c.Close()
+	done()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -305,9 +247,9 @@ func (d sqlDB) eachIdle(ctx context.Context, f func(sqlConn)) {
 	var all sync.WaitGroup
 	for range d.db.Stats().Idle {
 		all.Go(func() {
-			if c, err := d.db.Conn(ctx); err == nil {
-				f(sqlConn{c, d.pgx})
-				_ = c.Close()
+			if c, done, err := d.db.Conn(ctx); err == nil {
+				f(sqlConn{c, d.pgx, done})
+				done()
 			}
 		})
 	}
@@ -316,7 +258,8 @@ func (d sqlDB) eachIdle(ctx context.Context, f func(sqlConn)) {
 
 type sqlConn struct {
 	*sql.Conn
-	pgx bool
+	pgx     bool
+	release func()
 }
 
 func (c sqlConn) row(ctx context.Context, q query) error {
@@ -338,4 +281,4 @@ func (c sqlConn) script(ctx context.Context, text string) error {
 }
 
 func (c sqlConn) discard() { _ = c.Raw(func(any) error { return driver.ErrBadConn }) }
-func (c sqlConn) done()    { _ = c.Close() }
+func (c sqlConn) done()    { c.release() }

@@ -30,12 +30,12 @@ func TestReadOnlyServerIsUnavailable(t *testing.T) {
 // temporary files to /dev/full, because mounting a small file system would need privileges.
 func TestServerWithAFullDiskIsUnavailable(t *testing.T) {
 	t.Parallel()
-	session := pool(t, testserver.Postgres(t).URL()+"&pool_max_conns=1")
+	s := oneSession(t, testserver.Postgres(t).URL())
 	var links []string
 	fill := func() {
 		var data string
 		var pid int
-		if err := session.QueryRow(t.Context(), "select current_setting('data_directory'), pg_backend_pid()").Scan(&data, &pid); err != nil {
+		if err := s.Pool().QueryRow(t.Context(), "select current_setting('data_directory'), pg_backend_pid()").Scan(&data, &pid); err != nil {
 			t.Fatal(err)
 		}
 		for n := range 1000 {
@@ -50,19 +50,19 @@ func TestServerWithAFullDiskIsUnavailable(t *testing.T) {
 			_ = os.Remove(link) // the server has removed those that it used
 		}
 	}
-	acceptance.Unwritable{Store: store(t, session), Remedy: "disk is full", Reject: fill, Accept: free}.Run(t)
+	acceptance.Unwritable{Store: s, Remedy: "disk is full", Reject: fill, Accept: free}.Run(t)
 }
 
 func TestProbeLeavesTheSessionUnchangedAndToleratesALimitOnTemporaryFiles(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []string{"-1", "0"} {
-		session := pool(t, shared(t).URL()+"&pool_max_conns=1&work_mem=5MB&temp_file_limit="+limit)
-		locks := acceptance.Locker(t, store(t, session), quorum.CallLimit(15*time.Second))
+		s := oneSession(t, shared(t).URL()+"&work_mem=5MB&temp_file_limit="+limit)
+		locks := acceptance.Locker(t, s, quorum.CallLimit(15*time.Second))
 		acceptance.Initialize(t, locks)
 		acceptance.Cycle(t, locks, "k")
 		acceptance.AwaitWritable(t, locks)
 		var memory string
-		if err := session.QueryRow(t.Context(), "show work_mem").Scan(&memory); err != nil || memory != "5MB" {
+		if err := s.Pool().QueryRow(t.Context(), "show work_mem").Scan(&memory); err != nil || memory != "5MB" {
 			t.Errorf("work_mem = %q, %v; want 5MB", memory, err)
 		}
 	}

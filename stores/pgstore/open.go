@@ -92,8 +92,8 @@ func open(ctx context.Context, dsn *url.URL) (quorum.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
-	db, hosts := newPGXPool(pool), hostsOf(&config.ConnConfig.Config)
-	db.hedges = len(hosts) > 1
+	hosts := hostsOf(&config.ConnConfig.Config)
+	db := &pgxPool{pool: func() *pgxpool.Pool { return pool }, hedges: len(hosts) > 1}
 	s, err := newStore(query.Get("name"), db, true, false, options)
 	if err != nil {
 		pool.Close()
@@ -127,6 +127,7 @@ func poolConfig(source *credentials.Source) (*pgxpool.Config, error) {
 	if !query.Has("pool_max_conns") {
 		config.MaxConns = int32(max(16, 4*runtime.GOMAXPROCS(0)))
 	}
+	config.BeforeClose = freeingSlot(nil)
 	var order hostOrder
 	var logins loginPause
 	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {

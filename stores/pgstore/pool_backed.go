@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 
 	"github.com/jackc/pgx/v5/stdlib"
@@ -20,20 +19,20 @@ var errPoolBacked = fmt.Errorf("%w: a *sql.DB from stdlib.OpenDBFromPool or GetP
 // wrapperKey names the first [stdlib.Conn] that was seen to wrap a pgx connection, in that connection's custom data.
 const wrapperKey = sessionKey + ".wrapper"
 
-// checkedRequest is like [sql.DB.Conn], but fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
+// conn fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
 // reused, so the first call takes one twice. Otherwise the store could grant a lock and then refuse to renew it.
-func (d sqlDB) checkedRequest(ctx context.Context) (*sql.Conn, error) {
+func (d sqlDB) conn(ctx context.Context) (conn, error) {
 	for confirmed := d.checked.Load(); ; confirmed = true {
-		c, err := d.db.Conn(ctx)
+		c, done, err := d.db.Conn(ctx)
 		if err != nil {
 			return nil, err
 		}
 		err = c.Raw(claimWrapper)
 		if err == nil && confirmed {
 			d.checked.Store(true)
-			return c, nil
+			return sqlConn{c, d.pgx, done}, nil
 		}
-		_ = c.Close()
+		done()
 		if err != nil {
 			d.checked.Store(false)
 			return nil, err

@@ -55,7 +55,7 @@ func (s *Store) setupOnce(ctx context.Context) error {
 	if err != nil && !missing(err) {
 		return s.setupError(err)
 	}
-	if err == nil && !tables { // a new lock table next to the old record would forget locks without a quarantine
+	if err == nil && !tables { // a new lock table next to the old record would lose locks without a quarantine
 		return s.setupError(fmt.Errorf("%w: schema %s has functions but lacks tables; %s", quorum.ErrUnsupported, s.schema, finishRestore))
 	}
 	if err != nil || version != s.sql.version {
