@@ -39,6 +39,9 @@ import (
 // the handler. Earlier side effects cannot be undone, so make the work idempotent or have the
 // resource check the fencing token of [Lease].
 //
+// [quorum.Locker.Close] cancels the request's context too. A response that the handler starts afterwards is
+// delivered. Otherwise the handler may have given up, so the request ends as if the lock had been lost.
+//
 // The handler's ResponseWriter supports [http.Flusher], [http.Hijacker] and
 // [http.ResponseController] to the extent that the underlying writer does.
 func HTTP(locks *quorum.Locker, key func(*http.Request) (string, error), next http.Handler, options ...HTTPOption) http.Handler {
@@ -64,7 +67,7 @@ func HTTP(locks *quorum.Locker, key func(*http.Request) (string, error), next ht
 			inner := r.WithContext(contextWithLease(ctx, lease))
 			defer removeUploads(inner, r)
 			next.ServeHTTP(locked, inner)
-			return locked.check() // the handler may have written nothing since the loss
+			return locked.finish()
 		}, s.lock...)
 		switch {
 		case locked == nil:
@@ -148,23 +151,39 @@ type lockedWriter struct {
 	header   http.Header // the response's header before the handler changed it
 	reject   func(http.ResponseWriter, error)
 	begun    bool // the handler has started its response
+	closing  bool // Close had canceled ctx by then
 	hijacked bool
-	lost     error // set once check has seen the loss
+	lost     error // set by fail
 }
 
 // isCutShort reports whether the lock was lost in the middle of the handler's response.
 func (w *lockedWriter) isCutShort() bool { return w.begun && w.lost != nil }
 
-// check returns nil if the handler may write. Otherwise it rejects the request, unless the response
-// has started.
+// check returns nil if the handler may write. Otherwise it fails the request.
 func (w *lockedWriter) check() error {
 	if w.hijacked || w.lost != nil {
 		return w.lost
+	}
+	if !w.begun {
+		w.closing = context.Cause(w.ctx) == quorum.ErrClosed
 	}
 	err := quorum.Held(w.ctx, w.lease.Key()) // follows a promotion
 	if !errors.Is(err, quorum.ErrLost) {     // a release by the handler is not a loss
 		return nil
 	}
+	return w.fail(err)
+}
+
+// finish is check for a handler that has returned, perhaps without writing since a loss or Close.
+func (w *lockedWriter) finish() error {
+	if err := w.check(); err != nil || w.hijacked || (w.begun && w.closing) || context.Cause(w.ctx) != quorum.ErrClosed {
+		return err
+	}
+	return w.fail(quorum.ErrClosed)
+}
+
+// fail rejects the request, or marks its response as cut short.
+func (w *lockedWriter) fail(err error) error {
 	if w.begun {
 		w.lost = fmt.Errorf("mw: the response is aborted: %w", err)
 		return w.lost

@@ -53,7 +53,8 @@ type Handler[M any] func(ctx context.Context, message M) error
 // The handler's context is canceled with the delivery's context or when the lock is lost; in the
 // latter case its cause is a [*quorum.LostError]. A loss is joined to the handler's error, so such
 // a message is never reported as handled. A failed release is not an error, because the message
-// was handled and the lock expires after its TTL.
+// was handled and the lock expires after its TTL. [quorum.Locker.Close] cancels the context too, but
+// the handler's result stands if it returns while Close waits.
 //
 // With [Requeue] and [Drop], a message waits for its lock only if options include quorum.Wait.
 //

@@ -30,6 +30,9 @@ type client struct {
 	restart chan struct{} // asks the supervisor to replace the client
 	closing atomic.Bool
 	hurried atomic.Bool // the context of its Close was canceled
+
+	closeBegan       atomic.Int64 // the time of its first Close
+	closedByFunction atomic.Bool  // a function under one of its locks has called Close
 }
 
 // supervise runs one client after another until ctx is done. Each ends by Close or by a crash.
@@ -146,6 +149,7 @@ func (c *client) reconfigure(from, to storeSet) error {
 func (c *client) closeLocker(ctx context.Context) {
 	c.busy <- struct{}{}
 	c.clock.awaitResume()
+	c.closeBegan.CompareAndSwap(0, int64(c.sim.now()))
 	c.closing.Store(true)
 	<-c.busy // later reconfigurations do nothing
 	begin := c.sim.now()

@@ -30,7 +30,7 @@ func (k *call) runJob(job string, lease *quorum.Lease, work func()) {
 	if errors.Is(lease.Err(), quorum.ErrReleased) {
 		s.fail("safety/released too early/"+string(k.workload), "%v has not finished %s", k.client, job)
 	}
-	s.history.locked(func() { h.running = false })
+	h.endFunction()
 }
 
 // ownPartitions is a member of the group until it is canceled or the balance has been checked.

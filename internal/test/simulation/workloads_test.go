@@ -104,6 +104,7 @@ func (k *call) runFunction(ctx context.Context, op *operation, lease *quorum.Lea
 	h := k.track(k.client, lease)
 	s.history.locked(func() { h.running = true })
 	if k.use(ctx, h); s.on.sometimes(r, useClose, 12) && !s.healed() {
+		k.client.closedByFunction.Store(true)
 		k.client.closeLocker(pick(r, ctx, context.Background()))
 		k.client.requestRestart()
 	}
@@ -115,7 +116,7 @@ func (k *call) runFunction(ctx context.Context, op *operation, lease *quorum.Lea
 	} else if s.on.sometimes(r, useFaultAfterJob, 4) && s.on[useCancel] {
 		k.cancel()
 	}
-	s.history.locked(func() { h.running = false })
+	h.endFunction()
 	s.tracef("%v returns from its function on %s", k.client, k.key)
 	op.begin = s.now() // any further error concerns what follows the function
 	return h

@@ -43,7 +43,7 @@ var LockRunners = map[string]func(context.Context, *quorum.Locker, lockedFunc) e
 			if err != nil {
 				return err
 			}
-			return fn(writer.Context(), writer)
+			return fn(ctx, writer)
 		}, quorum.Shared())
 	},
 }
