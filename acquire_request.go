@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
 // checkRequest validates a request without contacting any store, and returns the settings to use.
-func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings) (*leaseSettings, error) {
+func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings, isStep bool) (*leaseSettings, error) {
 	s = b.limitDefaultTTL(s)
 	if s != &b.locker.defaults { // New has checked the defaults
 		if err := s.check(&b.backendConfig); err != nil {
@@ -22,7 +23,7 @@ func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	return b.checkNested(ctx, key, s)
+	return b.checkNested(ctx, key, s, isStep)
 }
 
 // limitDefaultTTL caps the Locker's default TTL, which a membership change can make too long. A TTL
@@ -51,11 +52,13 @@ func checkKey(key string, limit int) error {
 
 // checkNested rejects acquiring a lock that the call chain already holds. Shared locks may nest,
 // but the inner one must not queue behind a writer, which is waiting for the outer one. Force
-// takes the lock even from its own caller.
-func (b *backend) checkNested(ctx context.Context, key string, s *leaseSettings) (*leaseSettings, error) {
+// takes the lock even from its own caller, and follow-up work waits like any other call.
+func (b *backend) checkNested(ctx context.Context, key string, s *leaseSettings, isStep bool) (*leaseSettings, error) {
 	outer := b.heldBy(ctx, key)
 	switch {
-	case outer == nil || s.kind == KindForce:
+	case outer == nil || s.kind == KindForce || s.followUp:
+		return s, nil
+	case !isStep && isFollowUp(ctx, s.wait): // a call decides that for its steps, which have other contexts
 		return s, nil
 	case s.mode != ModeShared || outer.Mode() != ModeShared:
 		return nil, errNested
@@ -63,6 +66,21 @@ func (b *backend) checkNested(ctx context.Context, key string, s *leaseSettings)
 	inner := *s
 	inner.nested = true
 	return &inner, nil
+}
+
+// isFollowUp reports whether a call whose ctx derives from a lease may wait for that lease. For example, a
+// handler starts a goroutine with context.WithoutCancel, and returns without waiting for it. A context does
+// not reveal its parents, so a call with its own limit also waits; if it is nested, it fails at that limit.
+func isFollowUp(ctx context.Context, wait time.Duration) bool {
+	holder, ok := ctx.Value(holderKey{}).(context.Context)
+	if !ok || wait == 0 {
+		return false
+	}
+	deadline, limited := ctx.Deadline()
+	holderDeadline, _ := holder.Deadline()
+	endsWithHolder := ctx.Done() == holder.Done() || (limited && deadline.Equal(holderDeadline))
+	detached := ctx.Done() == nil
+	return !endsWithHolder && (detached || limited || wait > 0) && !inRunHolding()
 }
 
 // heldBy returns the held lease on key in these stores that ctx derives from, or nil.
