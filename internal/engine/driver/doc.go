@@ -10,6 +10,7 @@
 //   - The [Scheduler] limits concurrent renewals, and a [Limiter] acquisitions or releases. Limiting
 //     calls instead would not work: queued calls would consume their timeouts, and one hung store
 //     would occupy every slot.
+//   - A store that has failed receives the retries of only a few waiters; see probes.go.
 //   - Renewal starts after a third of the TTL, which leaves time for two full retries.
 //   - Leases share scratch memory, which keeps a held lease under 800 bytes with three stores.
 //   - A call's timeout includes dialing, which client libraries do within the call. A dial that

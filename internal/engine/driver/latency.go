@@ -8,17 +8,18 @@ import (
 )
 
 // Latency is a concurrency-safe [core.Health] that tracks the latency of a set's stores. It
-// determines the query order and the hedging delay, but never affects how a response is
-// interpreted.
+// determines the query order, the hedging delay and which retries are sent, but never affects how a
+// response is interpreted.
 type Latency struct {
 	mu        sync.Mutex
 	stores    int
 	estimates core.Health
+	probes    []probes // by store
 }
 
 // NewLatency returns a Latency for the given number of stores; see [core.Health] for preferred.
 func NewLatency(stores int, preferred core.Mask) *Latency {
-	return &Latency{stores: stores, estimates: core.Health{Preferred: preferred}}
+	return &Latency{stores: stores, estimates: core.Health{Preferred: preferred}, probes: make([]probes, stores)}
 }
 
 func (l *Latency) recordSent(s Sent) {
@@ -32,6 +33,13 @@ func (l *Latency) recordSent(s Sent) {
 func (l *Latency) recordResult(now clock.Instant, s Sent, r Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	switch {
+	case s.Verb != core.Acquire || r.Dropped:
+	case r.failed():
+		l.probes[s.Store].failure = r.Err
+	default:
+		l.probes[s.Store] = probes{}
+	}
 	switch {
 	case s.lingers:
 		l.estimates.RecordLingered(now, s.Store, r.Healthy)
