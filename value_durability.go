@@ -92,7 +92,7 @@ func (b *backend) checkDurable(ctx context.Context) error {
 		return err == nil, err
 	}
 	repeated := b.durabilityProbed.Swap(true)
-	fanout.Enough(ctx, &b.locker.stragglers, request.Limit, b.servers, probe, func(replies []fanout.Reply[bool]) bool {
+	fanout.Enough(ctx, &b.locker.stragglers, request.Limit, 0, b.servers, probe, func(replies []fanout.Reply[bool]) bool {
 		confirmedVolatile := func(i int) bool { return replies[i].Value && !b.isDurable(i) }
 		responded, hasDurable := func(i int) bool { return replies[i].Value }, false
 		for i := range replies {
