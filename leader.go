@@ -7,15 +7,18 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/internal/engine/display"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
-// watchInterval is the polling interval of WatchLeader.
-const watchInterval = time.Second
+const (
+	watchInterval = time.Second           // the polling interval of WatchLeader
+	minLeaseLeft  = 10 * time.Millisecond // a watch treats a lease with less time left as expired
+)
 
 // Leader returns the [Label] of the leader of key, such as its address. If the leader set no
-// label, the result is its program, host, process ID and start time. Leader queries every store
-// without joining the election. Any exclusive holder counts as the leader, whether or not it uses
-// [Locker.Elect].
+// label, the result is its program, host, process ID and start time. Leader waits only for the stores
+// that it needs, and does not join the election. Any exclusive holder counts as the leader, whether
+// or not it uses [Locker.Elect].
 //
 // The error matches [ErrNotHeld] if there is no leader, [ErrNoQuorum] if too few stores responded
 // or they disagree, as during a handover, and [ErrMismatch] on a configuration mismatch.
@@ -25,11 +28,13 @@ func (l *Locker) Leader(ctx context.Context, key string) (string, error) {
 }
 
 // WatchLeader calls fn with the result of [Locker.Leader] immediately, and then within about a
-// second of each change. fn receives "" when there is no leader and is not called while too few
-// stores respond. WatchLeader returns ctx's error when ctx is done, [ErrClosed] when the Locker is
-// closed, or any other error from Leader.
+// second of each change. fn receives "" when there is no leader. While too few stores respond, fn is
+// called only once, with "", when the lease that was last seen runs out; see [Holder.Left].
+// WatchLeader returns ctx's error when ctx is done, [ErrClosed] when the Locker is closed, or any
+// other error from Leader.
 //
-// Each watch polls every store once a second. For occasional lookups, use Leader.
+// Each watch polls every store once a second, and sooner if the lease is about to expire. For
+// occasional lookups, use Leader.
 func (l *Locker) WatchLeader(ctx context.Context, key string, fn func(leader string)) error {
 	b := l.backend()
 	err := b.require(ctx)
@@ -47,27 +52,37 @@ func ownerOf(h Holder) string { return h.Owner }
 
 // watchHolder is WatchLeader for a call with the settings s. identify selects what it reports of the holder.
 func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, identify func(Holder) string, changed func(string)) error {
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
-	last, known, timeouts := "", false, 0
+	var expiry time.Time // of the lease that was last seen; zero until the stores have settled who holds key
+	last, reported, timeouts := "", false, 0
 	for !l.isClosed() {
-		holder, err := l.leader(ctx, key, l.backend().readLimit(s, timeouts))
+		sent := time.Now()
+		holder, err := l.leaderBefore(ctx, expiry, key, l.backend().readLimit(s, timeouts))
 		if timeouts++; !isTimeout(err) {
 			timeouts = 0
 		}
+		current := last
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case l.isClosed(): // ends the loop
-		case errors.Is(err, ErrNoQuorum): // may be transient
-		case err != nil && !errors.Is(err, ErrNotHeld):
+		case l.isClosed():
+			continue
+		case err == nil, errors.Is(err, ErrNotHeld):
+			current, expiry = identify(holder), sent.Add(holder.Left)
+		case !errors.Is(err, ErrNoQuorum) && !errors.Is(err, context.DeadlineExceeded): // those two may be transient
 			return err
-		case identify(holder) != last || !known:
-			last, known = identify(holder), true
+		}
+		next := sent.Add(watchInterval)
+		if left := time.Until(expiry); left < minLeaseLeft {
+			current = ""
+		} else if left/2 < time.Until(next) { // leaves time to see a renewal
+			next = time.Now().Add(left / 2)
+		}
+		if current != last || (!reported && !expiry.IsZero()) {
+			last, reported = current, true
 			changed(last)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.leases.Closing:
@@ -76,7 +91,19 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, 
 	return l.backend().opError("watch", key, ErrClosed)
 }
 
-// leader returns the writer that holds key. Errors are those of Leader. limit is as in [inspection].
+// leaderBefore is like leader, but gives up at deadline, so that a read that hangs cannot hide an expiry. It
+// ignores a deadline that has already passed.
+func (l *Locker) leaderBefore(ctx context.Context, deadline time.Time, key string, limit time.Duration) (Holder, error) {
+	if time.Now().Before(deadline) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
+	return l.leader(ctx, key, limit)
+}
+
+// leader returns the writer that holds key. Its Left is how long it keeps the votes of a quorum unless it
+// renews them. Errors are those of Leader. limit is as in [inspection].
 func (l *Locker) leader(ctx context.Context, key string, limit time.Duration) (holder Holder, err error) {
 	err = l.onCurrentSet(ctx, func(b *backend) (err error) {
 		holder, err = b.leader(ctx, key, limit)
@@ -93,21 +120,35 @@ func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (
 	if err != nil {
 		return Holder{}, b.opError("inspect", key, err)
 	}
-	status, err := b.inspectHolders(ctx, key, inspection{limit: limit})
+	status, err := b.inspectHolders(ctx, key, inspection{limit: limit, enough: func(replies []fanout.Reply[State]) bool {
+		owner, free := b.evaluator().Holder(summarize(b.storeStatuses(replies)))
+		return owner != "" || free // any two quorums share a store, so the remaining replies cannot change that
+	}})
 	if err != nil {
 		return Holder{}, err
 	}
-	for _, s := range status.Stores {
-		for _, h := range s.State.Holders {
-			if status.Verdict == VerdictHeld && h.Owner == status.Owner {
-				return h, nil
+	if status.Verdict == VerdictUnknown {
+		return Holder{}, b.inspectionError(ctx, key, status)
+	}
+	votes := make([]Holder, len(status.Stores))
+	for i, s := range status.Stores {
+		if h := s.State.Holders; len(h) > 0 && h[0].Owner == status.Owner {
+			votes[i] = h[0]
+			if h[0].Left <= 0 || h[0].Left > b.maxTTL { // the store cannot tell
+				votes[i].Left = b.maxTTL
 			}
 		}
 	}
-	if status.Verdict != VerdictUnknown {
+	var leader Holder
+	for _, v := range votes {
+		if v.Left > leader.Left && b.set.shape.IsQuorum(func(i int) bool { return votes[i].Left >= v.Left }) {
+			leader = v
+		}
+	}
+	if leader.Owner == "" {
 		return Holder{}, b.opError("inspect", key, ErrNotHeld)
 	}
-	return Holder{}, b.inspectionError(ctx, key, status)
+	return leader, nil
 }
 
 // inspectionError explains why the responses in status do not settle who holds key.

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/storekit/calllimit"
@@ -219,7 +220,7 @@ func (s *session) formSet(ctx context.Context, dsns []string) bool {
 	}
 	defer store.Close()
 	locker, err := quorum.New(store, quorum.TTL(s.set.maxTTL), quorum.MaxTTL(s.set.maxTTL), quorum.CallLimit(s.callLimit))
-	return err == nil && !errors.Is(locker.Check(ctx), quorum.ErrMismatch)
+	return err == nil && !errors.Is(locker.Check(fanout.Exhaustive(ctx)), quorum.ErrMismatch)
 }
 
 // changeCommand returns the command line that moves locks from some of the stores to all.

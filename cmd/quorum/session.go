@@ -19,6 +19,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 	"github.com/quorumlock/quorum/internal/protocol/core"
 	"github.com/quorumlock/quorum/internal/settings/livesets"
 	"github.com/quorumlock/quorum/internal/storekit/calllimit"
@@ -278,6 +279,9 @@ func (s *session) storeStatuses(ctx context.Context) []quorum.StoreStatus {
 	}
 	return status.Stores
 }
+
+// Check is like Locker.Check, but waits for every store.
+func (s *session) Check(ctx context.Context) error { return s.Locker.Check(fanout.Exhaustive(ctx)) }
 
 // Inspect wraps Locker.Inspect and calls explainTimeouts.
 func (s *session) Inspect(ctx context.Context, key string) (*quorum.Status, error) {

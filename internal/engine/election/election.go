@@ -29,8 +29,8 @@ type Candidate[L any] struct {
 	Key        string
 	Label      string
 	Preference Preference
-	// OnLeader receives the label of each new leader, and may be nil. Calls never overlap each other
-	// or a term of this candidate.
+	// OnLeader receives the label of each new leader, and "" when its term is over. It may be nil. Calls never
+	// overlap each other or a term of this candidate.
 	OnLeader func(label string)
 
 	// Acquire waits for the lock on Key. If OnLeader is set, it may pass the holders that it learns
@@ -50,7 +50,7 @@ type Candidate[L any] struct {
 	// Owner identifies the acquisition that is known to hold a lock, or returns "".
 	Owner func(ctx context.Context, key string) string
 	// WatchLabel reports the label of a lock's holder, or "", and each change of it until ctx is done.
-	// It reports nothing while too few stores respond.
+	// Its first report shows that the stores respond. If they stop, it reports "" when the holder's lease runs out.
 	WatchLabel func(ctx context.Context, key string, changed func(label string))
 	// WatchOwner is like WatchLabel for the result of Owner.
 	WatchOwner func(ctx context.Context, key string, changed func(owner string))
@@ -88,9 +88,9 @@ func (c *Candidate[L]) term(ctx context.Context) (again bool, err error) {
 	if c.Preference == Yields {
 		go c.awaitPreemption(term, c.handover, end) // ends with the term
 	}
-	c.lead()
+	c.setLeading(true, c.Label)
 	lost, err := c.Lead(term, lease)
-	c.follow()
+	c.setLeading(false, "")
 	if by := (*preemption)(nil); ctx.Err() == nil && errors.As(context.Cause(term), &by) {
 		c.handover.begin(by.announcement)
 		return true, err
@@ -151,30 +151,22 @@ func (c *Candidate[L]) campaign(ctx context.Context) (L, error) {
 	return c.Acquire(ctx, c.observeLeader)
 }
 
-// lead records that this candidate is the leader.
-func (c *Candidate[L]) lead() {
+// setLeading records the start or the end of this candidate's term, and reports label as the leader.
+func (c *Candidate[L]) setLeading(leads bool, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leads = true
-	c.current = c.Label
+	c.leads, c.current = leads, label
 	if c.OnLeader != nil {
-		c.OnLeader(c.current)
+		c.OnLeader(label)
 	}
 }
 
-// follow records that this candidate is no longer the leader.
-func (c *Candidate[L]) follow() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leads = false
-}
-
-// observeLeader records an observed leader. Observations that arrive during this candidate's term are
-// stale and ignored.
+// observeLeader records an observed leader, or "". Observations that arrive during this candidate's term
+// are stale and ignored.
 func (c *Candidate[L]) observeLeader(label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.leads && label != "" && label != c.current {
+	if !c.leads && label != c.current {
 		c.current = label
 		c.OnLeader(label)
 	}

@@ -26,7 +26,7 @@ func TestCandidateCampaignsAgainOnlyAfterALoss(t *testing.T) {
 	var leaders []string
 	c := newCandidate(func(_ context.Context, term int) (bool, error) { return term < 3, done })
 	c.OnLeader = func(label string) { leaders = append(leaders, label) }
-	if err := c.Run(t.Context()); err != done || !slices.Equal(leaders, []string{"me", "me", "me"}) {
+	if err := c.Run(t.Context()); err != done || !slices.Equal(leaders, []string{"me", "", "me", "", "me", ""}) {
 		t.Errorf("Run() = %v with leaders %q, want three terms", err, leaders)
 	}
 }

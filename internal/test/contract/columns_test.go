@@ -103,6 +103,15 @@ func slow(roundTrip time.Duration, o ...quorum.Option) func(*world) {
 	return func(w *world) { w.me.delay(roundTrip); w.start(w.ctx, quick, with(o...)).running() }
 }
 
+func withOneStoreHung(limit time.Duration) func(*world) {
+	return func(w *world) {
+		w.me.links[0].Set(storetest.Always(storetest.Hang()))
+		if c := w.start(w.ctx, quick, args{}).running(); c.gotAt.Sub(c.began) > limit {
+			w.failf("took %v", c.gotAt.Sub(c.began).Round(ms))
+		}
+	}
+}
+
 // wantOneSuccess allows one EventAcquired for each key that the caller asked for.
 func wantOneSuccess(w *world) {
 	want := 1 + len(w.row.also)
@@ -221,12 +230,8 @@ var columns = []column{
 		w.me = w.process(1200*ms, quorum.CallLimit(3*sec))
 		w.start(w.ctx, quick, args{}).running()
 	}},
-	{"OneStoreHung", func(w *world) {
-		w.me.links[0].Set(storetest.Always(storetest.Hang()))
-		if c := w.start(w.ctx, quick, args{}).running(); c.gotAt.Sub(c.began) > 1500*ms {
-			w.failf("took %v", c.gotAt.Sub(c.began).Round(ms))
-		}
-	}},
+	{"OneStoreHung", withOneStoreHung(1500 * ms)},
+	{"OneStoreHungIsPrompt", withOneStoreHung(200 * ms)},
 	{"Handover", func(w *world) {
 		if c := afterWait(w, quick, args{}); c.gotAt.Sub(c.began)-40*sec-w.offset > 10*rtt {
 			w.failf("the lock was unused for %v", (c.gotAt.Sub(c.began) - 40*sec - w.offset).Round(ms))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/internal/engine/fanout"
 )
 
 // Scan is a listing that knows whether the caller's own limits made it incomplete.
@@ -19,12 +20,12 @@ type Scan struct {
 	timeout time.Duration
 }
 
-// List calls [quorum.Locker.List].
+// List calls [quorum.Locker.List], and waits for every store.
 func List(ctx context.Context, locker *quorum.Locker, maxKeys int) (*Scan, error) {
 	deadline, _ := ctx.Deadline()
 	scan := &Scan{timeout: time.Until(deadline).Round(100 * time.Millisecond)}
 	var err error
-	if scan.Listing, err = locker.List(ctx, maxKeys); err != nil {
+	if scan.Listing, err = locker.List(fanout.Exhaustive(ctx), maxKeys); err != nil {
 		return nil, err
 	}
 	if !scan.Complete {

@@ -84,6 +84,7 @@ func TestCandidatesAndWatchersLearnNewLeader(t *testing.T) {
 			known.of("watcher")("nothing new")
 			resign[leader]()
 			delete(resign, leader)
+			synctest.Wait()
 			known.mu.Lock() // a candidate that has resigned gets no more notifications
 			delete(known.last, "candidate "+leader[len("10.0.0."):len("10.0.0.")+1])
 			known.mu.Unlock()

@@ -193,7 +193,7 @@ func TestCanceledProbeIsReleasedAndIsNotAnOutage(t *testing.T) {
 		if err := l.Check(ctx); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, quorum.ErrNoQuorum) || errors.Is(err, quorum.ErrNotWritable) {
 			t.Errorf("Check = %v", err)
 		}
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond) // the probes continue until the stores respond
 		b.CheckEmpty(probeRequest(b).Key)
 	})
 }
