@@ -142,9 +142,10 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		l.completeExtensions(true)
 		l.emit(Notice{Kind: NoticeRenewed})
 	}
-	if active {
+	if active && !(won && l.holderAwaitsRound()) {
 		return
 	}
+	l.q.round.end() // a round that has succeeded does not keep the holder waiting for a slow store
 	l.renewalStep = renewalNone
 	if won {
 		l.scheduleJoinRound(now)
@@ -174,6 +175,20 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		}
 		l.completeExtensions(false)
 		l.emit(Notice{Kind: NoticeRenewFailed})
+	}
+}
+
+// holderAwaitsRound reports whether a request of the holder only waits for the current round to end.
+func (l *Lease) holderAwaitsRound() bool {
+	switch r := l.requests; {
+	case r == nil:
+		return false
+	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
+		// The remaining stores matter only while they could complete a quorum that reports no other reader.
+		unheard := l.q.membersWhere(l.q.roundAwaits)
+		return l.cfg.Rule.Met(l.q.alone()) || !l.cfg.Rule.Met(l.q.alone()|unheard)
+	default:
+		return len(r.extensions) > 0 || (l.ChangingMode() && r.modeStep == modeWaits)
 	}
 }
 
