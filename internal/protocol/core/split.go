@@ -11,34 +11,39 @@ import (
 // simply try again, but a single attempt would report a holder that does not exist. It is therefore repeated a few times.
 // The client that had the arbiter's vote (arbiter.go) goes first, and the others pause for long enough to let it win.
 //
+// A client cannot see whether another vote belongs to a holder or to an attempt, so it judges by the vote's age; see [rival].
 // A split can still leave no winner if releases are very slow, if a store hangs, or if the clients use different TTLs and
-// misjudge the age of a vote.
+// misjudge that age.
 
 const (
-	splitRepeats  = 3                    // how often a single attempt is repeated
+	splitAttempts = 4                    // the most that a lease makes if it may not wait
 	splitPauseMin = 4 * time.Millisecond // allows for a competitor whose process is busy
+	// splitYield is how many times longer the others pause. The first client needs a pause, a round trip for
+	// its votes and one to confirm its token.
+	splitYield = 4
 )
 
 // repeatAfterSplit schedules another attempt if the single one that has just failed may have split the votes, and
 // reports whether it did so.
 func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 	q := &l.q
-	if q.final || q.Failure() != FailureHeld || !l.evidence.holder {
+	arbiter, _ := q.verdict()
+	goesFirst := arbiter == verdictOurs
+	ownVotes := q.Votes() | q.withVote(conceded) | q.splitMembers() // the last are nested sets in which it had some votes
+	rivalsOfAge := func(age rival) Mask {
+		return q.membersWhere(func(m *member) bool { return m.contended() && m.rival == age })
+	}
+	switch {
+	case q.attempt >= splitAttempts, q.Failure() != FailureHeld:
 		return false
-	}
-	hadVote := q.Votes()|q.withVote(conceded)|q.splitMembers() != 0
-	competitors := q.membersWhere(func(m *member) bool { return m.contended() && m.rival != rivalOld })
-	if !hadVote || competitors == 0 {
-		return false // this attempt has blocked nobody, or the other votes are too old to belong to an attempt
-	}
-	said, _ := q.verdict()
-	if q.outvoted() {
-		// The other votes form a quorum, so the lock is probably held. They may belong to several attempts
-		// only if some are new. If so, only the client with the arbiter's vote finds out.
-		earlier := q.Contended() & q.membersWhere(func(m *member) bool { return m.rival != rivalNew })
-		if said != verdictOurs || q.cfg.Rule.Met(earlier) {
-			return false
-		}
+	case ownVotes == 0:
+		return false // it has blocked nobody, so a competitor can win without its help
+	case !l.evidence.holder, rivalsOfAge(rivalNew)|rivalsOfAge(rivalRecent) == 0:
+		return false // it has met only queued waiters, or votes that are too old to belong to an attempt
+	case q.outvoted() && q.cfg.Rule.Met(q.Contended()&^rivalsOfAge(rivalNew)):
+		return false // a quorum had voted for others before this attempt began, so the lock is held
+	case q.outvoted() && !goesFirst:
+		return false // the new votes may belong to one holder or to several attempts, and one client suffices to find out
 	}
 
 	// The competitors' releases take about as long as the slowest response. The pause doubles in case they are slower.
@@ -48,12 +53,14 @@ func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 			roundTrip = max(roundTrip, m.took)
 		}
 	}
-	pause := min(roundTrip<<(q.attempt-1), q.cfg.CallLimit/8)
-	if said == verdictOurs {
-		q.blocking = 0 // it starts with the arbiter again, and so keeps its precedence
+	pause := min(roundTrip<<(q.attempt-1), q.cfg.CallLimit/(2*splitYield)) // so that no client pauses for longer than CallLimit
+	if goesFirst {
+		// An attempt normally starts with the stores that rejected the previous one. This one must regain the arbiter.
+		q.blocking = 0
 	} else {
 		// The pause is random, because clients can disagree on the arbiter, so that none of them goes first.
-		pause = 4*pause + time.Duration(l.random()%uint64(4*pause+1))
+		pause *= splitYield
+		pause += time.Duration(l.random() % uint64(pause+1))
 	}
 	l.stage, l.retryAt = StageWaiting, now.Add(pause)
 	return true
