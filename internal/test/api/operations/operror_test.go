@@ -233,7 +233,7 @@ func TestRollbackPreservesStoreErrors(t *testing.T) {
 	// describes the acquisition.
 	testbed.InBubble(t, 5, func(t *testing.T, b *testbed.Bed) {
 		down := errors.New("connection refused")
-		b.HoldAsContender("k", time.Minute, 1)
+		b.HoldAsContender("k", 5*time.Second, 1) // looks too old for a split vote, so there is only one attempt
 		b.Spoil[1].Set(storetest.Always(storetest.Latency(time.Millisecond)))
 		acquire := storetest.Verbs(storetest.VerbAcquire)
 		b.Spoil[2].Set(storetest.On(acquire, storetest.Latency(time.Millisecond), storetest.Fail(down)))
