@@ -155,8 +155,9 @@ func (c *Candidate[L]) campaign(ctx context.Context) (L, error) {
 func (c *Candidate[L]) setLeading(leads bool, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	isNews := label != c.current // the watch may have seen this candidate's lock before its term began
 	c.leads, c.current = leads, label
-	if c.OnLeader != nil {
+	if c.OnLeader != nil && isNews {
 		c.OnLeader(label)
 	}
 }
