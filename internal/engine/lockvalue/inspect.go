@@ -1,8 +1,10 @@
 package lockvalue
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
@@ -26,20 +28,23 @@ func (w *Worker) Inspect(ctx context.Context, stores []int, wait time.Duration) 
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	// A single store has nothing to wait for. Its recovery only reports that the values it has may be stale.
+	// A single store has no source to copy from. Without user values, it has nothing to report either. With them,
+	// Restore must still run, to record that they may be stale.
 	if n == 1 && w.set.listsNone(limited, w.set.survey(limited), isUserKey) {
 		return r
 	}
-	err := w.Restore(limited)
-	restoring := limited.Err() != nil
-	switch {
-	case restoring && w.set.blocked.Load(): // the attempt is only waiting for hung stores again
-		err, restoring = ErrBlocked, false
-	case err == nil || restoring:
-		err = ErrIncomplete
-	}
-	for _, i := range r.probe(ctx, w.set.Stores, incomplete) {
-		r.Errs[i], r.Restoring[i] = err, restoring
+	restoreErr := w.Restore(limited)
+	timedOut := limited.Err() != nil
+	blocked := timedOut && w.set.blocked.Load()                // the attempt is only waiting for hung stores again
+	for _, i := range r.probe(ctx, w.set.Stores, incomplete) { // the stores that are still incomplete
+		switch {
+		case blocked:
+			r.Errs[i] = ErrBlocked
+		case timedOut:
+			r.Errs[i], r.Restoring[i] = ErrIncomplete, true
+		default:
+			r.Errs[i] = cmp.Or(restoreErr, ErrIncomplete)
+		}
 	}
 	return r
 }
@@ -61,11 +66,8 @@ func (r *Report) probe(ctx context.Context, all []Store, stores []int) (incomple
 		case !health[i].Complete:
 			incomplete = append(incomplete, i)
 		}
-		for _, at := range []time.Time{health[i].LostAt, health[i].EmptyAt} {
-			if at.After(r.LostAt) {
-				r.LostAt = at
-			}
-		}
+		// A set that was found empty may have lost everything or be new, so EmptyAt is a possible loss but no proof of use.
+		r.LostAt = slices.MaxFunc([]time.Time{r.LostAt, health[i].LostAt, health[i].EmptyAt}, time.Time.Compare)
 		r.WasUsed = r.WasUsed || !health[i].LostAt.IsZero()
 	}
 	return incomplete
