@@ -4,18 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
-
-	"github.com/quorumlock/quorum/clock"
-	"github.com/quorumlock/quorum/internal/engine/delay"
 )
 
 // This file preserves values through a membership change. For example, when the set A, B, C becomes B, C, D, a value
 // that only A and B have would be missing from the new quorum C, D. [Set.Transfer] copies it before the new set is
-// used.
-//
-// A change also raises the stores' fencing tokens. To a store, such a raise is the same as the end of a quarantine, so
-// it reports its values as incomplete afterwards. [Set.KeepComplete] undoes that for a store that has lost nothing.
+// opened, which lets clients use it without the old one.
 
 // ErrNoDestination means that there are values, but too few of the new stores support them.
 var ErrNoDestination = errors.New("too few of the new stores support values")
@@ -31,15 +24,19 @@ func (s *Set) Transfer(ctx context.Context, from, to Quorum, member func(store i
 	return err
 }
 
+// transfer makes one attempt. listKeys, copyBatch and markComplete record each store's failure in the survey v, so check
+// is repeated after them. In v, a store is voting if it responds and is not in quarantine, and pending if also incomplete.
 func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bool) error {
 	v := s.survey(ctx)
 	if !from(func(i int) bool { return !errors.Is(v[i].err, ErrUnsupported) }) {
 		return nil // no write can have succeeded
 	}
-	// Data loss in an opened set also requires a restoration, and no client may be running to do it.
-	mayHelp := func(i int) bool { return v.complete(i) || !v.responded(i) }
-	if !s.covers(from, v.complete) || !s.covers(s.WriteQuorum(ctx), mayHelp) {
-		if err := s.restoreInTurn(ctx, func() bool { return false }, nil); err != nil {
+	// Restore first, because no client may be running to do it, if the complete stores may lack a value of the old set,
+	// or if a quorum that may have acknowledged writes, such as one of an opened new set, is known to be incomplete.
+	mayBeComplete := func(i int) bool { return v.complete(i) || !v.responded(i) }
+	if !s.covers(from, v.complete) || !s.covers(s.WriteQuorum(ctx), mayBeComplete) {
+		neverStop := func() bool { return false }
+		if err := s.restoreInTurn(ctx, neverStop, nil); err != nil { // only ctx interrupts the copy or the wait for its turn
 			return err
 		}
 		v = s.survey(ctx)
@@ -72,76 +69,11 @@ func (s *Set) transfer(ctx context.Context, from, to Quorum, member func(int) bo
 	if err := check(); err != nil {
 		return err
 	}
-	// The new set may have been opened by a faster operator and have acknowledged writes since.
+	// The new set may have been opened by a faster operator and have acknowledged writes since. A pending target
+	// must not be marked complete unless the copy has included those.
 	if slices.ContainsFunc(targets, v.pending) && !s.covers(s.WriteQuorum(ctx), v.complete) {
 		return s.explain(errors.New("the new set may be in use, and too few of its stores can provide their values"), v)
 	}
 	s.markComplete(ctx, v, targets)
 	return check()
-}
-
-// KeepComplete calls raise, which starts a new epoch in a store that has lost no data, and carries
-// the store's completeness over to that epoch. If that fails, the store is restored like any other.
-//
-// A store that loses data stays in quarantine for at least the given time. So if it was complete before
-// the raise and is not in quarantine shortly afterwards, it has lost nothing in between. RaisedAt tells
-// clients that find it incomplete in the meantime to wait for it, and not to report a loss.
-//
-// A concurrent raise also leaves the store incomplete for a moment, so KeepComplete first waits for that
-// to pass, for at most patience.
-//
-// If the store has left the set since the raise, moved returns it as a member of its next set.
-// Otherwise, it returns nil.
-func (s *Set) KeepComplete(ctx context.Context, i int, c clock.Clock, quarantine, patience time.Duration, raise func(), moved func() Store) {
-	store, start := s.Stores[i], c.Now()
-	waiting, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if store == nil || !awaitComplete(waiting, ctx, store, quarantine/2) {
-		raise()
-		return
-	}
-	_, _ = updateRecord(ctx, store, func(r *record) error {
-		r.RaisedAt = time.Now()
-		return nil
-	})
-	raise()
-	lostNothing := func(e Epoch) bool { return !e.Quarantined && c.Now().Sub(start) < quarantine/2 }
-	if markRaised(ctx, store, lostNothing) != nil {
-		if store = moved(); store != nil {
-			_ = markRaised(ctx, store, lostNothing)
-		}
-	}
-}
-
-// markRaised marks a store as complete if it has lost nothing. It checks the result, because a concurrent or
-// duplicated raise can outdate the mark.
-func markRaised(ctx context.Context, store Store, lostNothing func(Epoch) bool) error {
-	for range attempts {
-		e, err := store.Epoch(ctx)
-		if err != nil || !lostNothing(e) {
-			return err
-		}
-		if err := store.MarkComplete(ctx, e.Base); err != nil {
-			return err
-		}
-		if h, err := Probe(ctx, store); err != nil || h.Complete {
-			return err
-		}
-	}
-	return nil
-}
-
-const maxRaisePause = 50 * time.Millisecond
-
-// awaitComplete reports whether a store is complete. While its latest raise is more recent than the given age,
-// it waits for that until ctx is done. The requests use calls, because canceling one could close the connection.
-func awaitComplete(ctx, calls context.Context, store Store, recent time.Duration) bool {
-	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, maxRaisePause) {
-		a, err := read(calls, store, RecordKey)
-		if err != nil || a.Complete || time.Since(decodeRecord(a.Value).RaisedAt) >= recent {
-			return err == nil && a.Complete
-		}
-		delay.Sleep(ctx, pause)
-	}
-	return false
 }
