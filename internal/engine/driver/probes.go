@@ -26,7 +26,7 @@ type retrier interface{ Retries(failed bool) bool }
 
 // probes is the state of a store whose latest Acquire has failed. It is zero for any other store.
 type probes struct {
-	failure error
+	failure error    // set and cleared by Latency.recordResult
 	keys    []string // admitted in the current window
 	until   clock.Instant
 }
@@ -61,7 +61,8 @@ func (d *Driver) dropRetries(sent Sent, calls []core.Call) []core.Call {
 		if failure != nil {
 			s := sent.For(&c)
 			latency.recordSent(s)
-			go d.Finish(s, Reply{Response: core.Response{Outcome: core.Undelivered}, Err: failure, Dropped: true}) // ends with the event
+			// The goroutine exits once the caller has unlocked the driver and the reply is delivered.
+			go d.Finish(s, Reply{Response: core.Response{Outcome: core.Undelivered}, Err: failure, Dropped: true})
 		}
 		return failure != nil
 	})

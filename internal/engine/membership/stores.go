@@ -73,10 +73,10 @@ func (s *Stores) hasRetirementRecord(ctx context.Context, server Server, sets co
 
 // isRetiredElsewhere is like hasRetirementRecord, but asks the other stores of the old set. A store that was down at the
 // end of the previous change still serves that change's joint set together with our old set, and lacks the record that
-// would explain this.
+// would explain this. The other old stores may have received that record in the meantime.
 func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fingerprints, begin time.Time) bool {
 	query, needed := s.Change.RetirementQueryFor(sets)
-	if !needed || query.AsClientOf != s.Change.From {
+	if !needed || query.AsClientOf != s.Change.From { // a store that serves the new set must have the record itself
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.recordDeadline(begin))
@@ -162,6 +162,7 @@ func (s *Stores) poll(ctx context.Context, at core.Position) Reading {
 	}
 	responses := s.read(ctx, core.Full(len(s.Servers)), func(responses []core.SetsResponse) bool {
 		r := s.locate(at, responses)
+		// At PositionNew, even a reading without responses is conclusive, but it takes more to see that the change is done.
 		return r.Conclusive() && (at != core.PositionNew || s.Change.New.Met(responding(responses)))
 	})
 	return s.locate(at, responses)

@@ -12,7 +12,7 @@ import (
 // This file lets an operator start a new set of stores without waiting. An empty store looks like one that has lost its
 // data, so it stays in quarantine and does not vote for MaxTTL. For example, quorum init surveys three new servers, finds
 // that none shows any earlier use, and ends their quarantines. A record is a store's own state, including its quarantine,
-// and a leaf is a store at any depth of nested sets.
+// and a leaf is a store at any depth of nested sets. A step is the high-water mark of the fencing tokens in a record.
 
 // Survey summarizes the stores' records.
 type Survey struct {
@@ -93,8 +93,8 @@ func (c *Client) PrepareInit(ctx context.Context) func(context.Context, Store) e
 		if err != nil || step.Quarantine == "" {
 			return err
 		}
-		order := core.RaiseRequest{Quarantine: step.Quarantine, Step: step.Step, Fresh: true}
-		if step.Clock > 0 {
+		order := core.RaiseRequest{Quarantine: step.Quarantine, Step: step.Step, Fresh: true} // Fresh: no lock was ever held, so do not wait
+		if step.Clock > 0 {                                                                   // otherwise the store does not support ceilings
 			order.Ceiling = ceiling
 		}
 		err = s.Raise(ctx, request, order)
@@ -113,7 +113,7 @@ func (c *Client) Quarantine(ctx context.Context, s Store) error {
 	if err != nil || a.Step.Quarantine != "" {
 		return err
 	}
-	return s.Raise(ctx, c.slowRequest(), core.StartQuarantine(""))
+	return s.Raise(ctx, c.slowRequest(), core.StartQuarantine("")) // "": the store has no current quarantine
 }
 
 // Apply runs op concurrently for the named stores or, without names, for all that have a record.

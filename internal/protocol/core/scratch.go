@@ -24,7 +24,7 @@ func (l *Lease) Return() []Call { return l.q.returnScratch() }
 
 func (q *Quorum) borrow(r *Scratch) (wasIdle bool) {
 	q.scratch = r
-	if q.members[0].inFlight != nil {
+	if q.members[0].inFlight != nil { // either all members have one or none has, so the first stands for all
 		return false
 	}
 	for i := range q.members {
