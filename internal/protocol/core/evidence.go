@@ -58,11 +58,13 @@ func (l *Lease) lookForHolder(now clock.Instant, p *queuePlace, a Response) {
 	}
 }
 
+// HeardQuorum reports whether a quorum of stores has responded to an acquisition.
+func (l *Lease) HeardQuorum() bool { return l.cfg.Rule.Met(l.evidence.responded) }
+
 // HeardTooFew reports whether stores have responded to an acquisition, but too few to tell a held lock from
 // an outage.
 func (l *Lease) HeardTooFew() bool {
-	responded := l.evidence.responded
-	return responded != 0 && !l.cfg.Rule.Met(responded) && !l.q.ruledOutByRejections()
+	return l.evidence.responded != 0 && !l.HeardQuorum() && !l.q.ruledOutByRejections()
 }
 
 // ConfirmsMismatch reports whether the sets that the stores serve show that a client of the set own is configured

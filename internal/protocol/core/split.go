@@ -53,7 +53,8 @@ func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 			roundTrip = max(roundTrip, m.took)
 		}
 	}
-	pause := min(roundTrip<<(q.attempt-1), q.cfg.CallLimit/(2*splitYield)) // so that no client pauses for longer than CallLimit
+	pause := min(roundTrip<<(q.attempt-1), q.cfg.CallLimit/(2*splitYield)) // so that no client pauses for longer than CallLimit,
+	pause = max(pause, roundTrip)                                          // unless the attempt would have to wait for its own rollback
 	if goesFirst {
 		// An attempt normally starts with the stores that rejected the previous one. This one must regain the arbiter.
 		q.blocking = 0

@@ -113,10 +113,18 @@ func (l *Lease) adjustLimit(now clock.Instant) {
 // another round trip. The validity of a lease does not depend on that timeout.
 func (l *Lease) RestartCall(now clock.Instant, store int, seq uint32) {
 	m := &l.q.members[store]
-	if !m.responseDue() || m.call.seq != seq {
+	if !m.busy() || m.call.seq != seq {
+		return
+	}
+	m.footprint = max(m.footprint, footprintStored) // the first request has arrived, even if no later one does (I6)
+	if l.acquireState != nil {
+		l.evidence.responded = l.evidence.responded.With(store)
+	}
+	if m.overdue() {
 		return
 	}
 	m.call.sent, m.call.limit = now, now.Add(m.call.limit.Sub(m.call.sent))
+	m.slow, m.hedgeAt = false, now.Add(l.q.hedgeAfter(store))
 	if m.awaited() {
 		m.giveUpAt = min(m.call.limit, l.q.deadline())
 	}

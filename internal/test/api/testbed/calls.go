@@ -210,3 +210,11 @@ func (b *Bed) AcquireAbove(l *quorum.Locker, key string, last int64) int64 {
 	b.Settle()
 	return lease.Token()
 }
+
+// WarmUp gives a Locker latency estimates for its stores.
+func WarmUp(t *testing.T, locks *quorum.Locker, key string) {
+	for range 5 {
+		_ = locks.Do(t.Context(), key, func(context.Context, *quorum.Lease) error { return nil })
+	}
+	time.Sleep(2 * time.Second)
+}
