@@ -78,6 +78,7 @@ func TestDroppedAcquisitionDoesNotMakeAHungStoreLookHealthy(t *testing.T) {
 		}
 		for range 8 {
 			last := take(holder)
+			time.Sleep(time.Second) // the holder gets every vote, so that the next call has to queue
 			time.AfterFunc(100*time.Millisecond, func() { _ = last.Release(t.Context()) })
 			slot := take(locks)
 			if slow := slowCalls(); slow > 0 {
