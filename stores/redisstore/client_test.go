@@ -109,92 +109,38 @@ func TestAutoPipelinerLocks(t *testing.T) {
 	}
 }
 
-// withOptions and withoutOptions are wrappers of the application.
-type (
-	withOptions    struct{ *redis.Client }
-	withoutOptions struct{ redis.UniversalClient }
-)
-
-// occupy blocks the only connection of each of the pools of c until the test ends.
-func occupy(t *testing.T, c *redis.Client, pipelinePool bool) {
-	t.Helper()
-	taken := c.Conn()
-	t.Cleanup(func() { _ = taken.Close() })
-	if err := taken.Ping(t.Context()).Err(); err != nil {
-		t.Fatal(err)
-	}
-	if !pipelinePool {
-		return
-	}
-	pipe := c.Pipeline()
-	pipe.BLPop(t.Context(), 0, "jobs")
-	go pipe.Exec(t.Context()) // exits when c is closed
-	await(t, "BLPOP to take the pipeline pool", func() bool {
-		stats := c.PoolStats().PipelineStats
-		return stats.TotalConns == 1 && stats.IdleConns == 0
-	})
-}
-
 func TestExhaustedPool(t *testing.T) {
 	t.Parallel()
-	single := func(t *testing.T, pipelinePoolSize int) *redis.Client {
-		return redis.NewClient(&redis.Options{
-			Addr: testserver.Redis(t).Addr, DB: 3, ReadTimeout: -1, ContextTimeoutEnabled: true, PoolSize: 1, PipelinePoolSize: pipelinePoolSize,
+	// exhausted returns a store whose client's only connection is taken once hold has returned.
+	exhausted := func(t *testing.T, pipelinePool int, hold func(*redisstore.Store)) *redisstore.Store {
+		c := redis.NewClient(&redis.Options{
+			Addr: testserver.Redis(t).Addr, MaxRetries: -1, ContextTimeoutEnabled: true, PoolSize: 1, PipelinePoolSize: pipelinePool,
 		})
+		t.Cleanup(func() { _ = c.Close() })
+		s := store(t, c)
+		declareNew(t, s)
+		hold(s)
+		taken := c.Conn()
+		t.Cleanup(func() { _ = taken.Close() })
+		if err := taken.Ping(t.Context()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		return s
 	}
-	// Each function returns the application's client, and the client whose pools it exhausts.
-	for name, test := range map[string]struct {
-		pipelinePool bool
-		open         func(*testing.T) (redis.UniversalClient, *redis.Client)
-	}{
-		"main pool":        {false, func(t *testing.T) (redis.UniversalClient, *redis.Client) { c := single(t, 0); return c, c }},
-		"no pipeline pool": {false, func(t *testing.T) (redis.UniversalClient, *redis.Client) { c := single(t, -1); return c, c }},
-		"both pools":       {true, func(t *testing.T) (redis.UniversalClient, *redis.Client) { c := single(t, 1); return c, c }},
-		"wrapper": {true, func(t *testing.T) (redis.UniversalClient, *redis.Client) {
-			c := single(t, 1)
-			return withOptions{c}, c
-		}},
-		"wrapper without Options": {false, func(t *testing.T) (redis.UniversalClient, *redis.Client) {
-			c := single(t, 0)
-			return withoutOptions{c}, c
-		}},
-		"Sentinel": {true, func(t *testing.T) (redis.UniversalClient, *redis.Client) {
-			primary := testserver.Redis(t)
-			testserver.Redis(t, testserver.ReplicaOf(primary))
-			admin := client(t, primary.Addr)
-			await(t, "the replica", func() bool { return strings.Contains(admin.Info(t.Context(), "replication").Val(), "state=online") })
-			c := redis.NewFailoverClient(&redis.FailoverOptions{
-				MasterName: "main", SentinelAddrs: []string{testserver.Redis(t, testserver.Sentinel("main", primary, 1, time.Minute)).Addr},
-				ReadTimeout: -1, ContextTimeoutEnabled: true, PoolSize: 1, PipelinePoolSize: 1,
-			})
-			return c, c
-		}},
-		"Cluster": {true, func(t *testing.T) (redis.UniversalClient, *redis.Client) {
-			c := redis.NewClusterClient(&redis.ClusterOptions{
-				Addrs:       []string{testserver.RedisCluster(t, 1, 0)[0].Addr},
-				ReadTimeout: time.Hour, ContextTimeoutEnabled: true, PoolSize: 1, PipelinePoolSize: 1,
-			})
-			node, err := c.MasterForKey(t.Context(), "jobs")
-			if err != nil {
-				t.Fatal(err)
-			}
-			return c, node
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c, node := test.open(t)
-			t.Cleanup(func() { _ = c.Close() })
-			s, r := store(t, c), request("k", owner())
-			defer s.Close()
-			declareNew(t, s)
-			mustAcquire(t, s, r)
-			occupy(t, node, test.pipelinePool)
-			acceptance.MustExtend(t, s, r)
-			if _, cluster := c.(*redis.ClusterClient); !cluster {
-				redisstore.Idle(s) // the store now tests its connections first
-			}
-			acceptance.MustExtend(t, s, r)
-			mustRelease(t, s, r)
-		})
-	}
+	r := request("k", owner())
+	t.Run("keeps the lock", func(t *testing.T) {
+		s := exhausted(t, 0, func(s *redisstore.Store) { mustAcquire(t, s, r) })
+		acceptance.MustExtend(t, s, r)
+		redisstore.Idle(s) // the store now tests its connections first
+		acceptance.MustExtend(t, s, r)
+		mustRelease(t, s, r)
+	})
+	t.Run("is named without a pipeline pool", func(t *testing.T) {
+		s := exhausted(t, -1, func(s *redisstore.Store) { mustAcquire(t, s, r) })
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := s.Extend(ctx, r); err == nil || !strings.Contains(err.Error(), "pool is exhausted") {
+			t.Errorf("Extend = %v, want an error that names the exhausted pool", err)
+		}
+	})
 }

@@ -2,7 +2,6 @@ package redisstore
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,13 +123,12 @@ func (b *batcher) testConnections(ctx context.Context, limit time.Duration) (idl
 		pipelined bool
 		err       error
 	}
-	client, pipelinesOnly := b.route()
-	stats := client.PoolStats()
+	stats := b.client.PoolStats()
 	counts := map[bool]int{false: int(stats.IdleConns)}
 	if stats.PipelineStats != nil {
 		counts[true] = int(stats.PipelineStats.IdleConns)
 	}
-	if pipelinesOnly {
+	if b.bypassesMainPool() {
 		delete(counts, false)
 	}
 	results, sent := make(chan result, counts[false]+counts[true]+len(counts)), 0
@@ -138,7 +136,7 @@ func (b *batcher) testConnections(ctx context.Context, limit time.Duration) (idl
 		idle += n
 		for range max(n, 1) {
 			sent++
-			go func() { results <- result{pipelined, b.testConnection(ctx, client, pipelined)} }() // ends with a response or a timeout
+			go func() { results <- result{pipelined, b.testConnection(ctx, pipelined)} }() // ends with a response or a timeout
 		}
 	}
 	awaitProgress := map[bool]bool{}
@@ -162,7 +160,7 @@ func (b *batcher) testConnections(ctx context.Context, limit time.Duration) (idl
 
 // testConnection sends UNWATCH, which has no effect and is in the documented ACL. An error
 // response also shows that the connection works.
-func (b *batcher) testConnection(ctx context.Context, client redis.UniversalClient, pipelined bool) (err error) {
+func (b *batcher) testConnection(ctx context.Context, pipelined bool) (err error) {
 	defer func() {
 		if p := recover(); p != nil { // a client hook panicked
 			err = errAborted
@@ -170,11 +168,11 @@ func (b *batcher) testConnection(ctx context.Context, client redis.UniversalClie
 	}()
 	cmd := redis.NewStatusCmd(ctx, "unwatch")
 	if pipelined {
-		pipe := client.Pipeline()
+		pipe := b.client.Pipeline()
 		_ = pipe.Process(ctx, cmd)
 		_, err = pipe.Exec(ctx)
 	} else {
-		err = client.Process(ctx, cmd)
+		err = b.client.Process(ctx, cmd)
 	}
 	b.trust.note(err)
 	if responded(err) {
@@ -184,12 +182,11 @@ func (b *batcher) testConnection(ctx context.Context, client redis.UniversalClie
 }
 
 // closeIdleConnections empties the client's pools, so that the next request reaches the server
-// that a new process would reach. Except in the spare client, those in use are not affected.
+// that a new process would reach. Connections that are in use are not affected.
 //
 // go-redis has no method for this, but it discards a connection on which it failed to write a
 // command. Nothing is sent, so this also works if the previous server is unresponsive.
 func (b *batcher) closeIdleConnections(ctx context.Context) {
-	b.spare.close()
 	for n := b.client.PoolStats().IdleConns; n > 0; n = min(n-1, b.client.PoolStats().IdleConns) {
 		_ = b.client.Do(ctx, "ping", unwritable{})
 	}
@@ -330,16 +327,6 @@ func singleConnection(o *redis.Options) *redis.Options {
 		MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true, PoolSize: 1, PipelinePoolSize: -1,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
-}
-
-// separateClient returns a client with up to size connections to the database of from.
-func separateClient(from *redis.Options, size int) *redis.Client {
-	o := singleConnection(from)
-	o.DB, o.ClientName, o.DialTimeout, o.PoolSize = from.DB, from.ClientName, from.DialTimeout, size
-	o.ReadTimeout, o.WriteTimeout = cmp.Or(from.ReadTimeout, -1), cmp.Or(from.WriteTimeout, -1) // Options reports -1 as 0
-	c := redis.NewClient(o)
-	c.AddHook(limitHook{})
-	return c
 }
 
 // QuietDialer returns a Dialer whose failures go-redis does not log. Otherwise its process-wide

@@ -24,8 +24,7 @@ type node struct {
 func (s *Store) newNode(client redis.UniversalClient) *node {
 	n := &node{
 		store: s, client: client, batcher: batcher{
-			client: client, owned: s.closer != nil, replicas: s.replicas, replicaWait: s.replicaWait, onDone: s.onDone,
-			wake: make(chan bool, 2*maxWorkers),
+			client: client, replicas: s.replicas, replicaWait: s.replicaWait, onDone: s.onDone, wake: make(chan bool, 2*maxWorkers),
 		},
 		loading: make(chan struct{}, 1), scripts: make(map[setID]*scriptSet),
 	}
