@@ -5,12 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
 // checkRequest validates a request without contacting any store, and returns the settings to use.
-func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings, isStep bool) (*leaseSettings, error) {
+func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings) (*leaseSettings, error) {
 	s = b.limitDefaultTTL(s)
 	if s != &b.locker.defaults { // New has checked the defaults
 		if err := s.check(&b.backendConfig); err != nil {
@@ -23,7 +22,7 @@ func (b *backend) checkRequest(ctx context.Context, key string, s *leaseSettings
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	return b.checkNested(ctx, key, s, isStep)
+	return b.checkNested(ctx, key, s)
 }
 
 // limitDefaultTTL caps the Locker's default TTL, which a membership change can make too long. A TTL
@@ -53,41 +52,61 @@ func checkKey(key string, limit int) error {
 // checkNested rejects acquiring a lock that the call chain already holds. Shared locks may nest,
 // but the inner one must not queue behind a writer, which is waiting for the outer one. Force
 // takes the lock even from its own caller, and follow-up work waits like any other call.
-func (b *backend) checkNested(ctx context.Context, key string, s *leaseSettings, isStep bool) (*leaseSettings, error) {
+func (b *backend) checkNested(ctx context.Context, key string, s *leaseSettings) (*leaseSettings, error) {
 	outer := b.heldBy(ctx, key)
 	switch {
-	case outer == nil || s.kind == KindForce || s.followUp:
+	case outer == nil || s.kind == KindForce || s.relation == relationDetached:
 		return s, nil
-	case !isStep && isFollowUp(ctx, s.wait): // a call decides that for its steps, which have other contexts
+	case s.mode == ModeShared && outer.Mode() == ModeShared:
+		inner := *s
+		inner.nested = true
+		return &inner, nil
+	case s.relation == relationLimited:
 		return s, nil
-	case s.mode != ModeShared || outer.Mode() != ModeShared:
-		return nil, errNested
 	}
-	inner := *s
-	inner.nested = true
-	return &inner, nil
+	return nil, errNested
 }
 
-// isFollowUp reports whether a call whose ctx derives from a lease may wait for that lease. For example, a
-// handler starts a goroutine with context.WithoutCancel, and returns without waiting for it. A context does
-// not reveal its parents, so a call with its own limit also waits; if it is nested, it fails at that limit.
-func isFollowUp(ctx context.Context, wait time.Duration) bool {
+// relation says whether the holders of the leases in a call's context may be waiting for that call.
+type relation uint8
+
+const (
+	relationNested   relation = iota // they may, and the call could wait forever; also if there are none
+	relationLimited                  // they may, but the call has its own limit, at which a deadlock would end
+	relationDetached                 // they have left the call to run on its own, as follow-up work
+)
+
+// relatedTo returns s with the relation of a call that has the context ctx. For example, a handler starts
+// a goroutine with context.WithoutCancel, and returns without waiting for it.
+func (s *leaseSettings) relatedTo(ctx context.Context) *leaseSettings {
 	holder, ok := ctx.Value(holderKey{}).(context.Context)
-	if !ok || wait == 0 {
-		return false
+	if !ok || s.wait == 0 {
+		return s
 	}
 	deadline, limited := ctx.Deadline()
 	holderDeadline, _ := holder.Deadline()
-	endsWithHolder := ctx.Done() == holder.Done() || (limited && deadline.Equal(holderDeadline))
-	detached := ctx.Done() == nil
-	return !endsWithHolder && (detached || limited || wait > 0) && !inRunHolding()
+	if endsWithHolder := ctx.Done() == holder.Done() || (limited && deadline.Equal(holderDeadline)); endsWithHolder || inRunHolding() {
+		return s
+	}
+	related := *s
+	switch {
+	case ctx.Done() == nil && !holdsWithoutFunction(ctx): // otherwise the caller may be that holder itself
+		related.relation = relationDetached
+	case limited || s.wait > 0:
+		related.relation = relationLimited
+	}
+	return &related
 }
 
-// heldBy returns the held lease on key in these stores that ctx derives from, or nil.
+// heldBy returns the held lease on key in these stores that ctx derives from, or nil. It ignores the
+// leases from which the work has been detached.
 func (b *backend) heldBy(ctx context.Context, key string) *Lease {
 	for lease := leaseOf(ctx); lease != nil; lease = leaseOf(lease.values) {
 		if lease.Key() == key && b.set.sharesStore(lease.backend().set) && lease.owned().Err() == nil {
 			return lease.latest()
+		}
+		if lease.settings.relation == relationDetached {
+			break
 		}
 	}
 	return nil

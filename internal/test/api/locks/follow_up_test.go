@@ -10,6 +10,8 @@ import (
 	"github.com/quorumlock/quorum/internal/test/api/testbed"
 )
 
+func nothing(context.Context, *quorum.Lease) error { return nil }
+
 // The holder returns after a second. Its key is requested again meanwhile, by its function or by another goroutine.
 func TestOnlyFollowUpWorkWaitsForItsHolder(t *testing.T) {
 	type derivation = func(context.Context) (context.Context, context.CancelFunc)
@@ -22,7 +24,6 @@ func TestOnlyFollowUpWorkWaitsForItsHolder(t *testing.T) {
 			return derive(context.WithoutCancel(ctx))
 		}
 	}
-	nothing := func(context.Context, *quorum.Lease) error { return nil }
 	slotOf := func(ctx context.Context, l *quorum.Locker, fn lockedFunc, o quorum.Option) error {
 		slots, _ := l.Slots("k", 1)
 		return slots.Do(ctx, func(ctx context.Context, s *quorum.Slot) error { return fn(ctx, s.Lease()) }, o)
@@ -89,4 +90,50 @@ func TestOnlyFollowUpWorkWaitsForItsHolder(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The writer waits for the outer reader, so an inner reader that queues behind the writer deadlocks.
+func TestNestedReaderWithATimeoutDoesNotWaitBehindAWriter(t *testing.T) {
+	testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+		l := b.Locker()
+		outer := testbed.Must(t, l, "k", quorum.Shared())
+		writer := make(chan error, 1)
+		go func() { writer <- b.Locker().Do(t.Context(), "k", nothing) }() // exits after the outer release
+		time.Sleep(2 * time.Second)
+		ctx, cancel := context.WithTimeout(outer.Context(), time.Minute)
+		defer cancel()
+		start := time.Now()
+		if err := l.Do(ctx, "k", nothing, quorum.Shared()); time.Since(start) > time.Second {
+			t.Errorf("the nested reader returned after %v: %v", time.Since(start), err)
+		}
+		_ = outer.Release(t.Context())
+		<-writer
+	})
+}
+
+func TestNestedCallInTheHoldersGoroutineDoesNotHang(t *testing.T) {
+	testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+		l := b.Locker()
+		outer := testbed.Must(t, l, "k")
+		defer time.AfterFunc(10*time.Minute, func() { _ = l.Close(context.Background()) }).Stop()
+		start := time.Now()
+		if err := l.Do(context.WithoutCancel(outer.Context()), "k", nothing); time.Since(start) > 0 {
+			t.Errorf("the nested call returned %v after %v, when the test closed the Locker", err, time.Since(start))
+		}
+	})
+}
+
+func TestDetachedWorkUnderAnotherLockWaitsForItsHolder(t *testing.T) {
+	testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+		l, result := b.Locker(), make(chan error, 1)
+		followUp := func(ctx context.Context, _ *quorum.Lease) error { return l.Do(ctx, "k", nothing) }
+		_ = l.Do(t.Context(), "k", func(ctx context.Context, _ *quorum.Lease) error {
+			go func() { result <- l.Do(context.WithoutCancel(ctx), "other", followUp) }() // exits once the holder has returned
+			time.Sleep(time.Second)
+			return nil
+		})
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
 }
