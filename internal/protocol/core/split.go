@@ -34,7 +34,7 @@ func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 		return q.membersWhere(func(m *member) bool { return m.contended() && m.rival == age })
 	}
 	switch {
-	case q.attempt >= splitAttempts, q.Failure() != FailureHeld:
+	case !l.once(), q.attempt >= splitAttempts, q.Failure() != FailureHeld:
 		return false
 	case ownVotes == 0:
 		return false // it has blocked nobody, so a competitor can win without its help

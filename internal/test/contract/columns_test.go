@@ -334,9 +334,8 @@ var columns = []column{
 		for range w.row.slots - 1 {
 			c = w.start(c.ctx, w.untilEnd, args{}).running()
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
-		defer cancel()
-		if inner := w.start(ctx, quick, args{}).by(time.Now(), sec); !errors.Is(inner.err, quorum.ErrHeld) {
+		// With a context of its own and a limit, the call could be follow-up work.
+		if inner := w.start(c.ctx, quick, args{}).by(time.Now(), sec); !errors.Is(inner.err, quorum.ErrHeld) {
 			w.failf("%d store calls; does not match ErrHeld: %v", len(w.me.links[0].Log(nil)), inner.err)
 		}
 	}},
