@@ -79,8 +79,11 @@ const (
 // relatedTo returns s with the relation of a call that has the context ctx. For example, a handler starts
 // a goroutine with context.WithoutCancel, and returns without waiting for it.
 func (s *leaseSettings) relatedTo(ctx context.Context) *leaseSettings {
+	if ctx == nil || s.wait == 0 { // checkRequest rejects the former
+		return s
+	}
 	holder, ok := ctx.Value(holderKey{}).(context.Context)
-	if !ok || s.wait == 0 {
+	if !ok {
 		return s
 	}
 	deadline, limited := ctx.Deadline()
