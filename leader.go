@@ -12,6 +12,7 @@ import (
 
 const (
 	watchInterval = time.Second           // the polling interval of WatchLeader
+	maxVoteWait   = watchInterval / 4     // how long a watch waits for further votes of a lease that seems about to expire
 	minLeaseLeft  = 10 * time.Millisecond // a watch treats a lease with less time left as expired
 )
 
@@ -68,14 +69,14 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, 
 			continue
 		case err == nil, errors.Is(err, ErrNotHeld):
 			current, expiry = identify(holder), sent.Add(holder.Left)
-		case !errors.Is(err, ErrNoQuorum) && !errors.Is(err, context.DeadlineExceeded): // those two may be transient
+		case !errors.Is(err, ErrNoQuorum) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled): // those may be transient
 			return err
 		}
 		next := sent.Add(watchInterval)
 		if left := time.Until(expiry); left < minLeaseLeft {
 			current = ""
-		} else if left/2 < time.Until(next) { // leaves time to see a renewal
-			next = time.Now().Add(left / 2)
+		} else if pause := left/2 - time.Since(sent); pause < time.Until(next) { // a read that takes as long can still see a renewal
+			next = time.Now().Add(pause)
 		}
 		if current != last || (!reported && !expiry.IsZero()) {
 			last, reported = current, true
@@ -91,28 +92,48 @@ func (l *Locker) watchHolder(ctx context.Context, key string, s *leaseSettings, 
 	return l.backend().opError("watch", key, ErrClosed)
 }
 
-// leaderBefore is like leader, but gives up at deadline, so that a read that hangs cannot hide an expiry. It
-// ignores a deadline that has already passed.
-func (l *Locker) leaderBefore(ctx context.Context, deadline time.Time, key string, limit time.Duration) (Holder, error) {
-	if time.Now().Before(deadline) {
+// leaderBefore is like leader, but gives up at expiry, so that a read that hangs cannot hide it. It ignores an
+// expiry that has already passed.
+//
+// The fastest quorum may include a vote that the leader no longer renews, while a slower store has one that lasts. If
+// the lease seems about to expire, leaderBefore therefore waits for the other stores. One of them may be silent, so
+// the wait leaves time for the next read.
+func (l *Locker) leaderBefore(ctx context.Context, expiry time.Time, key string, limit time.Duration) (Holder, error) {
+	sent := time.Now()
+	if sent.Before(expiry) {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline)
+		ctx, cancel = context.WithDeadline(ctx, expiry)
 		defer cancel()
 	}
-	return l.leader(ctx, key, limit)
+	ctx, endWait := context.WithCancel(ctx)
+	defer endWait()
+	return l.readLeader(ctx, key, limit, func(left time.Duration) bool {
+		reads := 3 * time.Since(sent) // this one, and twice as long for the next
+		if left-reads >= 2*watchInterval {
+			return true
+		}
+		spare := max(left, expiry.Sub(sent)) - reads
+		time.AfterFunc(min(max(spare/4, time.Millisecond), maxVoteWait), endWait) // ends immediately
+		return false
+	})
 }
 
 // leader returns the writer that holds key. Its Left is how long it keeps the votes of a quorum unless it
 // renews them. Errors are those of Leader. limit is as in [inspection].
-func (l *Locker) leader(ctx context.Context, key string, limit time.Duration) (holder Holder, err error) {
+func (l *Locker) leader(ctx context.Context, key string, limit time.Duration) (Holder, error) {
+	return l.readLeader(ctx, key, limit, func(time.Duration) bool { return true })
+}
+
+// readLeader is like leader, but keeps waiting for further stores until suffices accepts the leader's time left.
+func (l *Locker) readLeader(ctx context.Context, key string, limit time.Duration, suffices func(time.Duration) bool) (holder Holder, err error) {
 	err = l.onCurrentSet(ctx, func(b *backend) (err error) {
-		holder, err = b.leader(ctx, key, limit)
+		holder, err = b.leader(ctx, key, limit, suffices)
 		return err
 	})
 	return holder, err
 }
 
-func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (Holder, error) {
+func (b *backend) leader(ctx context.Context, key string, limit time.Duration, suffices func(time.Duration) bool) (Holder, error) {
 	err := b.require(ctx)
 	if err == nil {
 		err = b.inspectable()
@@ -121,7 +142,11 @@ func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (
 		return Holder{}, b.opError("inspect", key, err)
 	}
 	status, err := b.inspectHolders(ctx, key, inspection{limit: limit, enough: func(replies []fanout.Reply[State]) bool {
-		owner, free := b.evaluator().Holder(summarize(b.storeStatuses(replies)))
+		stores := b.storeStatuses(replies)
+		owner, free := b.evaluator().Holder(summarize(stores))
+		if leader := b.quorumVote(stores, owner); leader.Owner != "" {
+			return suffices(leader.Left)
+		}
 		return owner != "" || free // any two quorums share a store, so the remaining replies cannot change that
 	}})
 	if err != nil {
@@ -130,25 +155,30 @@ func (b *backend) leader(ctx context.Context, key string, limit time.Duration) (
 	if status.Verdict == VerdictUnknown {
 		return Holder{}, b.inspectionError(ctx, key, status)
 	}
-	votes := make([]Holder, len(status.Stores))
-	for i, s := range status.Stores {
-		if h := s.State.Holders; len(h) > 0 && h[0].Owner == status.Owner {
+	leader := b.quorumVote(status.Stores, status.Owner)
+	if leader.Owner == "" {
+		return Holder{}, b.opError("inspect", key, ErrNotHeld)
+	}
+	return leader, nil
+}
+
+// quorumVote returns the vote whose expiry leaves owner without a quorum, or the zero value if owner has no quorum.
+func (b *backend) quorumVote(stores []StoreStatus, owner string) (leader Holder) {
+	votes := make([]Holder, len(stores))
+	for i, s := range stores {
+		if h := s.State.Holders; len(h) > 0 && h[0].Owner == owner {
 			votes[i] = h[0]
 			if h[0].Left <= 0 || h[0].Left > b.maxTTL { // the store cannot tell
 				votes[i].Left = b.maxTTL
 			}
 		}
 	}
-	var leader Holder
 	for _, v := range votes {
 		if v.Left > leader.Left && b.set.shape.IsQuorum(func(i int) bool { return votes[i].Left >= v.Left }) {
 			leader = v
 		}
 	}
-	if leader.Owner == "" {
-		return Holder{}, b.opError("inspect", key, ErrNotHeld)
-	}
-	return leader, nil
+	return leader
 }
 
 // inspectionError explains why the responses in status do not settle who holds key.

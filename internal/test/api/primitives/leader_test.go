@@ -212,3 +212,48 @@ func TestLeaderWaitsForASlowStoreThatDecides(t *testing.T) {
 		})
 	}
 }
+
+// The leader cannot reach store 0, and keeps renewing on the other two. The watcher reaches all three, but store 2 is farther away.
+func TestWatchKeepsALeaderWhoseVoteExpiresInOneStore(t *testing.T) {
+	testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+		leader, watcher := b.View(), b.View()
+		lease := testbed.Must(t, b.LockerOn(leader), "k", quorum.Label("a"))
+		time.Sleep(7 * time.Second)
+		watcher.Inject(testbed.RoundTripOf(time.Millisecond), 0, 1)
+		watcher.Inject(testbed.RoundTripOf(5*time.Millisecond), 2)
+		seen := watch(t, b.LockerOn(watcher))
+		leader.Disconnect(0)
+		time.Sleep(time.Minute)
+		if err := lease.Err(); err != nil {
+			t.Fatal(err)
+		}
+		seen.want(t, "WatchLeader", "a")
+	})
+}
+
+// The TTL is a second, and a read takes 300 ms.
+func TestDistantWatchKeepsALeaderWithAShortTTL(t *testing.T) {
+	for name, third := range map[string]storetest.Rule{
+		"all stores respond": testbed.RoundTripOf(300 * time.Millisecond),
+		"one is silent":      storetest.Always(storetest.Hang()),
+	} {
+		t.Run(name, func(t *testing.T) {
+			testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+				leader, watcher := b.View(), b.View()
+				lease := testbed.Must(t, b.LockerOn(leader), "k", quorum.Label("a"), quorum.TTL(time.Second))
+				watcher.Inject(testbed.RoundTripOf(300*time.Millisecond), 0, 1)
+				watcher.Inject(third, 2)
+				time.Sleep(2 * time.Second) // the lease obtains its spare vote
+				seen := watch(t, b.LockerOn(watcher))
+				time.Sleep(10 * time.Second)
+				if err := lease.Err(); err != nil {
+					t.Fatal(err)
+				}
+				seen.want(t, "WatchLeader", "a")
+				leader.Disconnect(0, 1, 2)
+				time.Sleep(time.Second)
+				seen.want(t, "after the expiry, WatchLeader", "a", "")
+			})
+		})
+	}
+}
