@@ -2,22 +2,39 @@
 // SetMaxOpenConns(10) and ten long queries, a renewal would wait until its lock had expired.
 //
 // database/sql exposes neither its connector nor its DSN, so only the handle itself can open a connection with the
-// application's password, role and hooks. While the handle is full, the store therefore raises its limit by one for each
-// connection that it needs, and keeps that connection. The application can still use as many as before.
+// application's password, role and hooks. If a call has waited in vain, the store therefore raises the limit for the instant
+// in which it starts a login. It keeps that connection while the application's queries occupy the handle.
+//
+// The limit does not stay raised. database/sql would repeat a rejected login for a waiting query, which would then fail,
+// and the store could not distinguish its own value from one that the application has set meanwhile. In return, the handle
+// closes each connection that is returned while it is above its limit, so the store then gives up its own.
 package sqlpool
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"fmt"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // MaxExtra is the number of connections that a store adds to the application's handle.
 const MaxExtra = 4
 
-const recheck = 250 * time.Millisecond // between checks whether unused extra connections are still needed
+const (
+	patience   = 50 * time.Millisecond // how long a call waits among the application's queries, which saves a login
+	loginPause = time.Second           // after a failed login
+	recheck    = 20 * time.Millisecond // between checks whether unused extra connections are still needed
+)
+
+var (
+	mu     sync.Mutex          // also held while a limit is raised
+	extras = map[*sql.DB]int{} // counts the extra connections of all stores on a handle, including logins
+)
 
 // Pool is a *sql.DB with extra connections. It has no goroutine, and need not be closed.
 type Pool struct {
@@ -25,6 +42,8 @@ type Pool struct {
 	turns chan struct{}  // holds an element for each call that uses an extra connection
 	kept  chan *sql.Conn // the idle extra connections
 	timer *time.Timer    // runs shrink
+
+	failed atomic.Pointer[time.Time] // when a login last failed
 }
 
 // New returns a pool that adds up to extra connections to db.
@@ -45,21 +64,37 @@ func (p *Pool) Stats() sql.DBStats {
 // Conn returns a connection. The caller must call done once, instead of closing it.
 func (p *Pool) Conn(ctx context.Context) (c *sql.Conn, done func(), err error) {
 	if cap(p.turns) == 0 || len(p.kept) == 0 && !p.full() {
-		c, err = p.DB.Conn(ctx)
-		return c, func() { _ = c.Close() }, err
+		return p.ordinary(ctx)
 	}
 	select {
 	case p.turns <- struct{}{}:
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
-	if c, err = p.extra(ctx); err != nil {
-		<-p.turns
-		return nil, nil, err
+	var loginErr error
+	for c = p.reuse(ctx); c == nil; {
+		wait, cancel := ctx, func() {}
+		if p.full() {
+			wait, cancel = context.WithTimeout(ctx, patience)
+		}
+		c, done, err = p.ordinary(wait)
+		expired := wait.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil || !expired {
+			<-p.turns
+			if err != nil && loginErr != nil {
+				err = fmt.Errorf("%w; the pool is full, and an additional connection failed: %w", err, loginErr)
+			}
+			return c, done, err
+		}
+		failed := p.failed.Load()
+		if c = p.reuse(ctx); c == nil && (failed == nil || time.Since(*failed) > loginPause) && p.occupied() {
+			c, loginErr = p.login(ctx)
+		}
 	}
 	return c, func() {
 		if closed := c.Raw(func(any) error { return nil }) != nil; closed {
-			p.resize(-1)
+			p.uncount()
 		} else {
 			p.kept <- c
 			p.shrink()
@@ -68,8 +103,13 @@ func (p *Pool) Conn(ctx context.Context) (c *sql.Conn, done func(), err error) {
 	}, nil
 }
 
-// extra returns a kept connection that passes its driver's test, or a new one.
-func (p *Pool) extra(ctx context.Context) (*sql.Conn, error) {
+func (p *Pool) ordinary(ctx context.Context) (*sql.Conn, func(), error) {
+	c, err := p.DB.Conn(ctx)
+	return c, func() { _ = c.Close() }, err
+}
+
+// reuse returns a kept connection that passes its driver's test, or nil.
+func (p *Pool) reuse(ctx context.Context) *sql.Conn {
 	for c := p.takeKept(); c != nil; c = p.takeKept() {
 		if c.Raw(func(raw any) error {
 			if r, ok := raw.(driver.SessionResetter); ok && r.ResetSession(ctx) != nil {
@@ -77,20 +117,50 @@ func (p *Pool) extra(ctx context.Context) (*sql.Conn, error) {
 			}
 			return nil
 		}) == nil {
-			return c, nil
+			return c
 		}
-		p.resize(-1)
+		p.uncount()
 	}
-	// If an extra connection fails, a waiting query can take its place, and keep the handle above its limit until it ends.
+	return nil
+}
+
+// login opens a connection above the handle's limit.
+func (p *Pool) login(ctx context.Context) (*sql.Conn, error) {
+	mu.Lock()
+	extras[p.DB]++
 	stats := p.DB.Stats()
-	surplus := min(max(stats.OpenConnections-stats.MaxOpenConnections, 0), MaxExtra)
-	p.resize(1 + surplus)
-	c, err := p.DB.Conn(ctx)
-	if err != nil {
-		surplus++
+	limit, raised := stats.MaxOpenConnections, stats.OpenConnections+1
+	raise := 0 < limit && limit < raised
+	if raise {
+		p.SetMaxOpenConns(raised)
 	}
-	p.resize(-surplus)
+	restore := sync.OnceFunc(func() {
+		defer mu.Unlock()
+		if raise && p.DB.Stats().MaxOpenConnections == raised { // otherwise the application has set it
+			p.SetMaxOpenConns(limit)
+		}
+	})
+	c, err := p.DB.Conn(admission{ctx, restore})
+	restore()
+	if err != nil {
+		p.uncount()
+		if ctx.Err() == nil {
+			p.failed.Store(new(time.Now()))
+		}
+	}
 	return c, err
+}
+
+// admission is a context that starts a function once database/sql has begun to handle its request. That package first
+// calls Done under the lock with which it applies the limit, so the function cannot change the limit too early.
+type admission struct {
+	context.Context
+	then func()
+}
+
+func (a admission) Done() <-chan struct{} {
+	go a.then() // exits once the handle's lock is free
+	return a.Context.Done()
 }
 
 func (p *Pool) takeKept() *sql.Conn {
@@ -102,30 +172,37 @@ func (p *Pool) takeKept() *sql.Conn {
 	}
 }
 
-// shrink returns the kept connections once the handle is no longer full.
+// shrink returns the kept connections once the application's queries no longer occupy the handle.
 func (p *Pool) shrink() {
-	if p.full() && len(p.kept) > 0 {
+	if p.occupied() && len(p.kept) > 0 {
 		p.timer.Reset(recheck)
 		return
 	}
 	for c := p.takeKept(); c != nil; c = p.takeKept() {
-		p.resize(-1)
 		_ = c.Close()
+		p.uncount()
 	}
 }
 
-func (p *Pool) full() bool {
+// full reports whether the handle is at its limit.
+func (p *Pool) full() bool { free, _ := p.usage(); return free <= 0 }
+
+// occupied reports whether the handle would be full without any extra connection.
+func (p *Pool) occupied() bool { free, extra := p.usage(); return free+extra <= 0 }
+
+// usage never sees a raised limit, so no call of a store takes the place that is meant for a login.
+func (p *Pool) usage() (free, extra int) {
+	mu.Lock()
+	defer mu.Unlock()
 	stats := p.DB.Stats()
-	return stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections
+	return cmp.Or(stats.MaxOpenConnections, math.MaxInt32) - stats.InUse, extras[p.DB]
 }
 
-var resizing sync.Mutex // several stores can share a handle
-
-// resize changes the handle's limit by n, unless the application has removed it.
-func (p *Pool) resize(n int) {
-	resizing.Lock()
-	defer resizing.Unlock()
-	if limit := p.DB.Stats().MaxOpenConnections; limit > 0 {
-		p.SetMaxOpenConns(max(limit+n, 1))
+// uncount records that an extra connection is gone.
+func (p *Pool) uncount() {
+	mu.Lock()
+	defer mu.Unlock()
+	if extras[p.DB]--; extras[p.DB] == 0 {
+		delete(extras, p.DB)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -88,7 +89,7 @@ func TestCallsShareAFewExtraConnections(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		calls.Wait()
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		call(t, p, func(*conn) error { return nil })
 		if logins, running := s.logins.Load(), running.Load(); logins != 2+MaxExtra || running != 2 {
 			t.Errorf("%d logins and %d running queries, want %d and 2", logins, running, 2+MaxExtra)
@@ -112,10 +113,133 @@ func TestBrokenExtraConnectionIsReplaced(t *testing.T) {
 					})
 					time.Sleep(time.Second)
 				}
-				if n := running.Load(); n > 2+1 { // a query may take the place of the first broken connection
+				if n := running.Load(); n > 2 {
 					t.Errorf("%d queries are running, although the application's limit is 2", n)
 				}
 			})
 		})
 	}
+}
+
+// limitedServer rejects a login while limit connections are open. Zero means no limit.
+type limitedServer struct {
+	limit int32
+	open  atomic.Int32
+}
+
+func (*limitedServer) Driver() driver.Driver { return nil }
+
+func (s *limitedServer) Connect(context.Context) (driver.Conn, error) {
+	time.Sleep(time.Millisecond)
+	if n := s.open.Add(1); s.limit > 0 && n > s.limit {
+		s.open.Add(-1)
+		return nil, errors.New("too many connections")
+	}
+	return &countedConn{server: s}, nil
+}
+
+type countedConn struct {
+	driver.Conn
+	server *limitedServer
+}
+
+func (c *countedConn) Close() error { c.server.open.Add(-1); return nil }
+
+// busyHandle has a limit of 10 and 40 workers, whose queries each take queryTime. stop returns the number of failed queries.
+func busyHandle(t *testing.T, s *limitedServer, queryTime time.Duration) (db *sql.DB, stop func() int32) {
+	db = sql.OpenDB(s)
+	t.Cleanup(func() { _ = db.Close() })
+	db.SetMaxOpenConns(10)
+	db.SetMaxIdleConns(10)
+	load, end := context.WithCancel(t.Context())
+	var workers sync.WaitGroup
+	var failed atomic.Int32
+	for range 40 {
+		workers.Go(func() { // exits with load
+			for load.Err() == nil {
+				c, err := db.Conn(load)
+				if err != nil && load.Err() == nil {
+					failed.Add(1)
+				}
+				select {
+				case <-time.After(queryTime):
+				case <-load.Done():
+				}
+				if err == nil {
+					_ = c.Close()
+				}
+			}
+		})
+	}
+	time.Sleep(time.Second)
+	return db, func() int32 { end(); workers.Wait(); time.Sleep(time.Second); return failed.Load() }
+}
+
+func tryCall(p *Pool) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // database/sql serves waiters in random order
+	defer cancel()
+	_, done, err := p.Conn(ctx)
+	if err == nil {
+		done()
+	}
+	return err
+}
+
+func TestLimitThatTheApplicationSetsUnderLoadStays(t *testing.T) {
+	for _, want := range []int{0, 5, 10, 11, 10 + MaxExtra} {
+		synctest.Test(t, func(t *testing.T) {
+			db, stop := busyHandle(t, new(limitedServer), time.Hour)
+			p := New(db, MaxExtra)
+			var calls sync.WaitGroup
+			for range MaxExtra {
+				calls.Go(func() { _ = tryCall(p) }) // exits with its timeout
+				synctest.Wait()
+			}
+			calls.Wait()
+			db.SetMaxOpenConns(want)
+			stop()
+			if limit := db.Stats().MaxOpenConnections; limit != want {
+				t.Errorf("the limit is %d after the load, want %d", limit, want)
+			}
+		})
+	}
+}
+
+// Each store must recognize the other's connections, or both would keep theirs and block the application.
+func TestStoresReturnTheirConnectionsWhenAQueryEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := sql.OpenDB(new(limitedServer))
+		defer db.Close()
+		db.SetMaxOpenConns(1)
+		query, _ := db.Conn(t.Context())
+		if err := errors.Join(tryCall(New(db, MaxExtra)), tryCall(New(db, MaxExtra))); err != nil {
+			t.Error(err)
+		}
+		_ = query.Close()
+		if err := tryCall(New(db, 0)); err != nil {
+			t.Errorf("the next query: %v", err)
+		}
+	})
+}
+
+// The server accepts no more connections than the application's limit. Each query takes 50 ms.
+func TestServerAtItsConnectionLimit(t *testing.T) {
+	t.Run("without extra connections", func(t *testing.T) { testServerAtItsLimit(t, 0) })
+	t.Run("with extra connections", func(t *testing.T) { testServerAtItsLimit(t, MaxExtra) })
+}
+
+func testServerAtItsLimit(t *testing.T, extra int) {
+	synctest.Test(t, func(t *testing.T) {
+		db, stop := busyHandle(t, &limitedServer{limit: 10}, 50*time.Millisecond)
+		p, failedCalls := New(db, extra), 0
+		for range 20 {
+			time.Sleep(103 * time.Millisecond)
+			if tryCall(p) != nil {
+				failedCalls++
+			}
+		}
+		if failedQueries := stop(); failedCalls > 0 || failedQueries > 0 {
+			t.Errorf("%d of 20 calls of the store and %d queries of the application failed", failedCalls, failedQueries)
+		}
+	})
 }
