@@ -110,10 +110,11 @@ func queryRow(ctx context.Context, c *pgx.Conn, q query) error {
 	return run(pgx.QueryExecModeExec)
 }
 
-// pgxPool is a [database] on a pgx pool that the application does not use.
+// pgxPool is a [database] on a pgx pool.
 type pgxPool struct {
 	pool   func() *pgxpool.Pool
-	hedges bool // the pool uses a hostOrder
+	app    *pgxpool.Pool // the application's pool, or nil; see ownPoolFor
+	hedges bool          // the pool uses a hostOrder
 }
 
 func (p *pgxPool) conn(ctx context.Context) (conn, error) {
@@ -127,6 +128,12 @@ func (p *pgxPool) conn(ctx context.Context) (conn, error) {
 		cancel()
 		if err == nil {
 			return pgxConn{c.Conn(), c.Release}, nil
+		}
+		if p.app != nil && pool != p.app && atConnectionLimit(err) {
+			noteRejection(p.app)
+			if pool = p.pool(); pool == p.app {
+				continue
+			}
 		}
 		if !expired || ctx.Err() != nil {
 			return nil, err

@@ -14,15 +14,16 @@ import (
 // This file keeps calls from waiting for the application's queries. If slow ones occupied its pool for 20 s, a holder
 // would lose its lock. The stores on that pool therefore share a second one with the same configuration and hooks.
 // Programs need not close such a store, so the second pool ends with the application's, or when it is no longer used.
+// If the server has no connection for it, the stores use the application's pool.
 
 const (
 	ownPoolSize = 8
-	closePoll   = 100 * time.Millisecond // between checks whether the application has closed its pool
+	closePoll   = 500 * time.Millisecond // between checks whether the application has closed its pool
 )
 
 type ownPool struct {
 	*pgxpool.Pool
-	used time.Time // guarded by ownPoolsMu
+	used, rejected time.Time // guarded by ownPoolsMu
 }
 
 var (
@@ -30,21 +31,37 @@ var (
 	ownPools   = map[*pgxpool.Pool]*ownPool{} // by the application's pool
 )
 
-// ownPoolFor returns the pool for the stores on app. That is app itself once it is closed, so that calls fail.
+// ownPoolFor returns the pool for the stores on app. That is app itself once it is closed, so that calls fail, and
+// while the server's connection limit leaves the separate pool empty.
 func ownPoolFor(app *pgxpool.Pool) *pgxpool.Pool {
+	ownPoolsMu.Lock()
+	known := ownPools[app] != nil
+	ownPoolsMu.Unlock()
+	if !known && isClosed(app) {
+		return app
+	}
 	ownPoolsMu.Lock()
 	defer ownPoolsMu.Unlock()
 	own := ownPools[app]
 	if own == nil {
-		if isClosed(app) {
-			return app
-		}
 		own = &ownPool{Pool: poolLike(app.Config())}
 		ownPools[app] = own
 		go own.follow(app) // exits when it has closed the pool
 	}
 	own.used = time.Now()
+	if time.Since(own.rejected) < rejectionMemory && own.Stat().IdleConns()+own.Stat().AcquiredConns() == 0 {
+		return app
+	}
 	return own.Pool
+}
+
+// noteRejection records that the server had no connection for the separate pool of app.
+func noteRejection(app *pgxpool.Pool) {
+	ownPoolsMu.Lock()
+	defer ownPoolsMu.Unlock()
+	if own := ownPools[app]; own != nil {
+		own.rejected = time.Now()
+	}
 }
 
 // poolLike cannot fail, because pgx has accepted the rest of config before.
@@ -66,11 +83,8 @@ func poolLike(config *pgxpool.Config) (pool *pgxpool.Pool) {
 // follow closes the pool once app is closed, or it has had no use for a minute and its connections have idled out.
 func (own *ownPool) follow(app *pgxpool.Pool) {
 	defer own.Close()
-	for pause, done := closePoll, false; !done; {
-		time.Sleep(pause)
-		if pause = min(2*pause, connectLimit); app.Stat().TotalConns() > 0 { // otherwise each check dials
-			pause = closePoll
-		}
+	for done := false; !done; {
+		time.Sleep(closePoll)
 		closed := isClosed(app)
 		ownPoolsMu.Lock()
 		if done = closed || time.Since(own.used) > time.Minute && own.Stat().TotalConns() == 0; done {
