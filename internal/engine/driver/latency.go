@@ -14,12 +14,12 @@ type Latency struct {
 	mu        sync.Mutex
 	stores    int
 	estimates core.Health
-	probes    []probes // by store
+	probes    []struct{ acquire, release probes } // by store
 }
 
 // NewLatency returns a Latency for the given number of stores; see [core.Health] for preferred.
 func NewLatency(stores int, preferred core.Mask) *Latency {
-	return &Latency{stores: stores, estimates: core.Health{Preferred: preferred}, probes: make([]probes, stores)}
+	return &Latency{stores: stores, estimates: core.Health{Preferred: preferred}, probes: make([]struct{ acquire, release probes }, stores)}
 }
 
 func (l *Latency) recordSent(s Sent) {
@@ -34,11 +34,11 @@ func (l *Latency) recordResult(now clock.Instant, s Sent, r Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case s.Verb != core.Acquire || r.Dropped:
+	case (s.Verb != core.Acquire && s.Verb != core.Release) || r.Dropped:
 	case r.failed():
-		l.probes[s.Store].failure = r.Err
+		l.probesFor(s.Store, s.Verb).failure = r.Err
 	default:
-		l.probes[s.Store] = probes{}
+		*l.probesFor(s.Store, s.Verb) = probes{}
 	}
 	switch {
 	case s.lingers:

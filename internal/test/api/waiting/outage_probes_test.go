@@ -82,6 +82,9 @@ func TestWaitersShareTheirRetriesDuringAnOutage(t *testing.T) {
 				testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
 					b.Inject(storetest.Always(rule), 0, 1, 2)
 					left := startBacklog(t, b.Locker(), wait)
+					if fault == "hung" {
+						time.Sleep(15 * time.Second) // the first retries, which are always sent, have to time out
+					}
 					checkProbeRate(t, func() int { return b.Calls(storetest.VerbAcquire) / 3 })
 					b.Heal(0, 1, 2)
 					if fault == "hung" {
@@ -187,4 +190,139 @@ func TestBacklogAffectsOnlyRetries(t *testing.T) {
 			t.Errorf("%d releases, but a dropped request needs no rollback", n)
 		}
 	})
+}
+
+func TestRequestsToAFailedStoreDoNotGrowWithWaiters(t *testing.T) {
+	const waiters, maxRate = 200, 60
+	for name, wait := range map[string]func(context.Context, *quorum.Locker, int){
+		"writers of different keys": func(ctx context.Context, l *quorum.Locker, i int) { _ = l.Do(ctx, fmt.Sprint(i), doNothing) },
+		"writers of one key":        func(ctx context.Context, l *quorum.Locker, _ int) { _ = l.Do(ctx, "k", doNothing) },
+		"readers of one key":        func(ctx context.Context, l *quorum.Locker, _ int) { _ = l.Do(ctx, "k", doNothing, quorum.Shared()) },
+		"readers with a short backoff": func(ctx context.Context, l *quorum.Locker, _ int) {
+			_ = l.Do(ctx, "k", doNothing, quorum.Shared(), quorum.Backoff(10*time.Millisecond, 10*time.Millisecond))
+		},
+		"Once on one key": func(ctx context.Context, l *quorum.Locker, i int) { _ = l.Once(ctx, "k", fmt.Sprint(i), doNothing) },
+	} {
+		for fault, rule := range map[string]storetest.Fault{
+			"refused": testbed.RefuseConnection, "hung": storetest.Hang(), "unknown": storetest.Fail(testbed.ErrDown),
+		} {
+			t.Run(name+"/"+fault, func(t *testing.T) {
+				testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+					b.Inject(storetest.Always(rule), 0, 1, 2)
+					l := b.Locker()
+					var all sync.WaitGroup
+					t.Cleanup(all.Wait)
+					for i := range waiters {
+						all.Go(func() { wait(t.Context(), l, i) })
+					}
+					count := func(v storetest.Verb) int { return len(b.Spoil[0].Log(storetest.Verbs(v))) }
+					time.Sleep(20 * time.Second)
+					acquires, releases := count(storetest.VerbAcquire), count(storetest.VerbRelease)
+					time.Sleep(10 * time.Second)
+					acquires, releases = (count(storetest.VerbAcquire)-acquires)/10, (count(storetest.VerbRelease)-releases)/10
+					t.Logf("one store receives %d acquisitions and %d releases a second", acquires, releases)
+					if acquires+releases > maxRate {
+						t.Errorf("want at most %d", maxRate)
+					}
+				})
+			})
+		}
+	}
+}
+
+// The stores respond after more than CallLimit, so an acquisition succeeds only once its timeout has grown.
+func TestBacklogAcquiresOnSlowStores(t *testing.T) {
+	for _, latency := range []time.Duration{700 * time.Millisecond, 1500 * time.Millisecond, 3 * time.Second} {
+		t.Run(latency.String(), func(t *testing.T) {
+			testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+				b.Inject(testbed.RoundTripOf(latency), 0, 1, 2)
+				l := b.Locker()
+				var all sync.WaitGroup
+				var acquired atomic.Int32
+				t.Cleanup(all.Wait)
+				start := time.Now()
+				for i := range 200 {
+					all.Go(func() {
+						_ = l.Do(t.Context(), fmt.Sprint(i), func(context.Context, *quorum.Lease) error { acquired.Add(1); return nil })
+					})
+				}
+				for acquired.Load() < 200 && time.Since(start) < 3*time.Minute {
+					time.Sleep(time.Second)
+				}
+				t.Logf("%d of 200 callers acquired within %v", acquired.Load(), time.Since(start))
+				if time.Since(start) > 30*time.Second {
+					t.Error("want all within 30 s")
+				}
+			})
+		})
+	}
+}
+
+// As with a cluster that has lost one shard, the store fails only for some keys.
+func TestFailingKeysDoNotUseUpAWaitersTime(t *testing.T) {
+	testbed.InBubble(t, 1, func(t *testing.T, b *testbed.Bed) {
+		l := b.Locker()
+		var all sync.WaitGroup
+		t.Cleanup(all.Wait)
+		shardDown := storetest.On(func(c storetest.Call) bool { return c.Request.Key != "good" }, testbed.RefuseConnection)
+		for i := range 200 {
+			all.Go(func() { time.Sleep(time.Second); _ = l.Do(t.Context(), fmt.Sprint(i), doNothing) })
+		}
+		failures := 0
+		for range 20 {
+			b.Disconnect(0)
+			time.Sleep(2 * time.Second)
+			time.AfterFunc(10*time.Millisecond, func() { b.Inject(shardDown, 0) })
+			if l.Do(t.Context(), "good", doNothing, quorum.Wait(5*time.Second)) != nil {
+				failures++
+			}
+		}
+		if failures > 0 {
+			t.Errorf("%d of 20 calls failed after 5 s, although their key was available after 10 ms", failures)
+		}
+	})
+}
+
+// The waiters have lengthened their timeouts, and keep them because no further call times out.
+func TestWaitersShareTheirRetriesAfterAHungStoreGoesDown(t *testing.T) {
+	testbed.InBubble(t, 1, func(t *testing.T, b *testbed.Bed) {
+		b.Inject(storetest.Always(storetest.Hang()), 0)
+		startBacklog(t, b.Locker(), waitWithDo)
+		time.Sleep(1500 * time.Millisecond)
+		b.Disconnect(0)
+		time.Sleep(5 * time.Second)
+		checkProbeRate(t, func() int { return b.Calls(storetest.VerbAcquire) })
+	})
+}
+
+// The stores grant every vote, but their responses are lost, and releases do not arrive.
+func TestDroppedRollbacksLeaveNoVotes(t *testing.T) {
+	for name, giveUp := range map[string]bool{"the waiters continue": false, "the waiters give up": true} {
+		t.Run(name, func(t *testing.T) {
+			testbed.InBubble(t, 3, func(t *testing.T, b *testbed.Bed) {
+				for _, link := range b.Spoil {
+					link.Set(
+						storetest.On(storetest.Verbs(storetest.VerbAcquire), storetest.DropReply(testbed.ErrDown)),
+						storetest.On(storetest.Verbs(storetest.VerbRelease), testbed.RefuseConnection),
+					)
+				}
+				waiting, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				left := startBacklog(t, b.Locker(), func(_ context.Context, l *quorum.Locker, key string) error { return waitWithDo(waiting, l, key) })
+				time.Sleep(8 * time.Second)
+				if giveUp {
+					cancel()
+					synctest.Wait()
+					left.Store(0)
+				}
+				b.Heal(0, 1, 2)
+				checkRecovery(t, left, recoveryTime)
+				for i := range 3 * backlog {
+					if key := fmt.Sprint("order:", i/3); len(b.Holders(i%3, key)) > 0 {
+						t.Fatalf("store %d still has a vote for %s", i%3, key)
+					}
+				}
+			})
+		})
+	}
 }
