@@ -183,6 +183,8 @@ func (l *Lease) holderAwaitsRound() bool {
 	switch r := l.requests; {
 	case r == nil:
 		return false
+	case l.q.following && l.DependsOnOldSet():
+		return false // the old stores suffice for a round, but the lease can move only with the votes of the added ones
 	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
 		// The remaining stores matter only while they could complete a quorum that reports no other reader.
 		unheard := l.q.membersWhere(l.q.roundAwaits)
