@@ -13,6 +13,7 @@ import (
 // evidence summarizes the responses to all attempts of a lease.
 type evidence struct {
 	responded Mask // the stores that granted a vote, or would if the key were free
+	restarted Mask // the stores that have responded without a result; see [Lease.RestartCall]
 	voted     bool // a store has granted a vote, even after the attempt had ended
 	holder    bool // a store has reported the vote of another owner
 }
@@ -58,13 +59,16 @@ func (l *Lease) lookForHolder(now clock.Instant, p *queuePlace, a Response) {
 	}
 }
 
-// HeardQuorum reports whether a quorum of stores has responded to an acquisition.
-func (l *Lease) HeardQuorum() bool { return l.cfg.Rule.Met(l.evidence.responded) }
+// RestartedOnQuorum reports whether an acquisition has restarted a call, and a quorum of stores has responded to it.
+func (l *Lease) RestartedOnQuorum() bool {
+	return l.evidence.restarted != 0 && l.cfg.Rule.Met(l.evidence.responded|l.evidence.restarted)
+}
 
 // HeardTooFew reports whether stores have responded to an acquisition, but too few to tell a held lock from
 // an outage.
 func (l *Lease) HeardTooFew() bool {
-	return l.evidence.responded != 0 && !l.HeardQuorum() && !l.q.ruledOutByRejections()
+	responded := l.evidence.responded
+	return responded != 0 && !l.cfg.Rule.Met(responded) && !l.q.ruledOutByRejections()
 }
 
 // ConfirmsMismatch reports whether the sets that the stores serve show that a client of the set own is configured

@@ -118,7 +118,7 @@ func (l *Lease) RestartCall(now clock.Instant, store int, seq uint32) {
 	}
 	m.footprint = max(m.footprint, footprintStored) // the first request has arrived, even if no later one does (I6)
 	if l.acquireState != nil {
-		l.evidence.responded = l.evidence.responded.With(store)
+		l.evidence.restarted = l.evidence.restarted.With(store)
 	}
 	if m.overdue() {
 		return
