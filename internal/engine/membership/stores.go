@@ -91,7 +91,7 @@ func (s *Stores) isRetiredElsewhere(ctx context.Context, store int, sets core.Fi
 	found := func(replies []fanout.Reply[bool]) bool {
 		return slices.ContainsFunc(replies, func(r fanout.Reply[bool]) bool { return r.Err == nil && r.Value })
 	}
-	return found(fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, s.Change.OldStores.Without(store)), findRecord, found))
+	return found(fanout.Enough(ctx, s.Stragglers, s.Request.Limit, s.Request.Limit/10, pick(s.Servers, s.Change.OldStores.Without(store)), findRecord, found))
 }
 
 // recordDeadline returns when to stop looking for a retirement record. The last tenth of the timeout is reserved, so that
@@ -119,7 +119,7 @@ func (s Stores) read(ctx context.Context, stores core.Mask, enough func([]core.S
 		a.Retired = err == nil && s.hasRetirementRecord(ctx, server, a.Sets, begin)
 		return a, err
 	}
-	replies := fanout.Until(ctx, s.Stragglers, s.Request.Limit, pick(s.Servers, stores), readOne, func(r []fanout.Reply[core.Response]) bool {
+	replies := fanout.Enough(ctx, s.Stragglers, s.Request.Limit, s.Request.Limit/10, pick(s.Servers, stores), readOne, func(r []fanout.Reply[core.Response]) bool {
 		return enough(responses(r))
 	})
 	return responses(replies)
