@@ -11,9 +11,8 @@ import (
 // simply try again, but a single attempt would report a holder that does not exist. It is therefore repeated a few times.
 // The client that had the arbiter's vote (arbiter.go) goes first, and the others pause for long enough to let it win.
 //
-// A client cannot see whether another vote belongs to a holder or to an attempt, so it judges by the vote's age; see [rival].
-// A split can still leave no winner if releases are very slow, if a store hangs, or if the clients use different TTLs and
-// misjudge that age.
+// If the other votes form a quorum, they may belong to one holder or to several attempts. A client then judges by their
+// age (see [rival]), which it misjudges if the clients use different TTLs. That, or very slow releases, can leave no winner.
 
 const (
 	splitAttempts = 4                    // the most that a lease makes if it may not wait
@@ -27,22 +26,18 @@ const (
 // reports whether it did so.
 func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 	q := &l.q
-	arbiter, _ := q.verdict()
-	goesFirst := arbiter == verdictOurs
 	ownVotes := q.Votes() | q.withVote(conceded) | q.splitMembers() // the last are nested sets in which it had some votes
-	rivalsOfAge := func(age rival) Mask {
-		return q.membersWhere(func(m *member) bool { return m.contended() && m.rival == age })
-	}
+	earlierVotes := q.membersWhere(func(m *member) bool { return m.contended() && m.rival != rivalNew })
 	switch {
-	case !l.once(), q.attempt >= splitAttempts, q.Failure() != FailureHeld:
+	case !q.repeatable, q.Failure() != FailureHeld:
 		return false
 	case ownVotes == 0:
 		return false // it has blocked nobody, so a competitor can win without its help
-	case !l.evidence.holder, rivalsOfAge(rivalNew)|rivalsOfAge(rivalRecent) == 0:
-		return false // it has met only queued waiters, or votes that are too old to belong to an attempt
-	case q.outvoted() && q.cfg.Rule.Met(q.Contended()&^rivalsOfAge(rivalNew)):
+	case !l.evidence.holder:
+		return false // it has met only queued waiters
+	case q.outvoted() && q.cfg.Rule.Met(earlierVotes):
 		return false // a quorum had voted for others before this attempt began, so the lock is held
-	case q.outvoted() && !goesFirst:
+	case q.outvoted() && !q.goesFirst():
 		return false // the new votes may belong to one holder or to several attempts, and one client suffices to find out
 	}
 
@@ -55,7 +50,7 @@ func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 	}
 	pause := min(roundTrip<<(q.attempt-1), q.cfg.CallLimit/(2*splitYield)) // so that no client pauses for longer than CallLimit,
 	pause = max(pause, roundTrip)                                          // unless the attempt would have to wait for its own rollback
-	if goesFirst {
+	if q.goesFirst() {
 		// An attempt normally starts with the stores that rejected the previous one. This one must regain the arbiter.
 		q.blocking = 0
 	} else {
@@ -64,5 +59,18 @@ func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 		pause += time.Duration(l.random() % uint64(pause+1))
 	}
 	l.stage, l.retryAt = StageWaiting, now.Add(pause)
+	l.lastFailure = FailureNone // a caller who gives up now must not be told that the lock is held
 	return true
+}
+
+// goesFirst reports whether the attempt had the arbiter's vote. That does not count if it has passed over a vote that
+// looked too old to arbitrate, because the owner of that vote may have a shorter TTL, and then goes first itself.
+func (q *Quorum) goesFirst() bool {
+	said, by := q.verdict()
+	for n := 0; said == verdictOurs && q.identity.Ranking.At(n) != by; n++ {
+		if q.members[q.identity.Ranking.At(n)].contended() {
+			return false
+		}
+	}
+	return said == verdictOurs
 }

@@ -233,13 +233,14 @@ func TestRollbackPreservesStoreErrors(t *testing.T) {
 	// describes the acquisition.
 	testbed.InBubble(t, 5, func(t *testing.T, b *testbed.Bed) {
 		down := errors.New("connection refused")
-		b.HoldAsContender("k", 5*time.Second, 1) // looks too old for a split vote, so there is only one attempt
-		b.Spoil[1].Set(storetest.Always(storetest.Latency(time.Millisecond)))
+		ranked := b.QueryOrder("k")
+		b.HoldAsContender("k", 5*time.Second, ranked[1])
+		b.Spoil[ranked[1]].Set(storetest.Always(storetest.Latency(time.Millisecond)))
 		acquire := storetest.Verbs(storetest.VerbAcquire)
-		b.Spoil[2].Set(storetest.On(acquire, storetest.Latency(time.Millisecond), storetest.Fail(down)))
-		b.Spoil[3].Set(storetest.On(acquire, storetest.Hang()))
-		b.Spoil[4].Set(storetest.On(acquire, storetest.Latency(2*time.Millisecond), storetest.Fail(errors.New("WRONGPASS invalid username-password pair"))))
-		// Store a responds immediately. After 2 ms the other responses make a quorum impossible.
+		b.Spoil[ranked[2]].Set(storetest.On(acquire, storetest.Latency(time.Millisecond), storetest.Fail(down)))
+		b.Spoil[ranked[3]].Set(storetest.On(acquire, storetest.Hang()))
+		b.Spoil[ranked[4]].Set(storetest.On(acquire, storetest.Latency(2*time.Millisecond), storetest.Fail(errors.New("WRONGPASS invalid username-password pair"))))
+		// The first store responds immediately. After 2 ms the other responses make a quorum impossible.
 		_, err := b.Locker(quorum.AskOrder(quorum.AllAtOnce)).TryAcquire(t.Context(), "k")
 		op := (*quorum.OpError)(nil)
 		if !errors.As(err, &op) || len(op.Votes) != 5 {
@@ -252,7 +253,7 @@ func TestRollbackPreservesStoreErrors(t *testing.T) {
 			{quorum.OutcomeGranted, ""}, {quorum.OutcomeContended, "held by a contender"}, {quorum.OutcomeUnknown, "connection refused"},
 			{quorum.OutcomeUnknown, "timed out"}, {quorum.OutcomeUnknown, "WRONGPASS"},
 		} {
-			v := op.Votes[i]
+			v := op.Votes[ranked[i]]
 			if v.Outcome != want.outcome || (v.Err == nil) != (want.text == "") || v.Err != nil && !strings.Contains(v.Err.Error(), want.text) {
 				t.Errorf("store %s: %v, %v, want %v and %q", v.Store, v.Outcome, v.Err, want.outcome, want.text)
 			}
