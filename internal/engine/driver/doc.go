@@ -12,7 +12,7 @@
 //     would occupy every slot.
 //   - A store that has failed receives the retries of only a few waiters; see probes.go.
 //   - Renewal starts after a third of the TTL, which leaves time for two full retries.
-//   - Leases share scratch memory, which keeps a held lease under 800 bytes with three stores.
+//   - Leases share scratch memory, which keeps a held lease under 1,000 bytes with three stores.
 //   - A call's timeout includes dialing, which client libraries do within the call. A dial that
 //     outlasts the call serves the next one; otherwise a server that is slow to connect to
 //     could never be used.
