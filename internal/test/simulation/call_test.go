@@ -27,7 +27,7 @@ const (
 	maxHold           = 4 * time.Second
 	margin            = 600 * time.Millisecond // it fits the shortest TTL
 	heartbeatInterval = 3 * time.Second
-	stopLimit         = 2 * time.Second // the longest time that a function takes to return after cancellation
+	stopLimit         = 2 * time.Second // the longest time that a function takes to return after cancellation, unless it calls Close
 )
 
 // call is one use of the API by a workload, from the acquisition until the release.

@@ -105,7 +105,9 @@ func (k *call) runFunction(ctx context.Context, op *operation, lease *quorum.Lea
 	s.history.locked(func() { h.running = true })
 	if k.use(ctx, h); s.on.sometimes(r, useClose, 12) && !s.healed() {
 		k.client.closedByFunction.Store(true)
+		s.history.locked(func() { h.inCloseUntil = never })
 		k.client.closeLocker(pick(r, ctx, context.Background()))
+		s.history.locked(func() { h.inCloseUntil = s.now() })
 		k.client.requestRestart()
 	}
 	if ctx.Err() != nil && s.on[useSlowStop] {
