@@ -5,6 +5,6 @@ go 1.27.0
 require (
 	github.com/joho/godotenv v1.5.1
 	github.com/pelletier/go-toml/v2 v2.4.3
-	github.com/quorumlock/quorum v0.0.0-20270109194740-03fd8aabe419
+	github.com/quorumlock/quorum v0.0.0-20270109232526-bb438a3cdc05
 	go.yaml.in/yaml/v4 v4.0.0
 )
