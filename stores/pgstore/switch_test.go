@@ -18,7 +18,7 @@ import (
 // The application selects another database in a hook, and resets its pool. A new process uses only that database.
 func TestSwitchOfDatabasesLeavesOneHolder(t *testing.T) {
 	const ttl = 6 * time.Second
-	for _, name := range []string{"idle", "login_fails"} {
+	for _, name := range []string{"idle", "login_fails", "no_renewal"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx, admin := t.Context(), pool(t, shared(t).URL())
@@ -69,8 +69,12 @@ func TestSwitchOfDatabasesLeavesOneHolder(t *testing.T) {
 				acquired <- lease
 			}()
 
-			time.Sleep(time.Until(checked.Add(ttl - 200*time.Millisecond)))
-			first, err := old.TryAcquire(ctx, "k")
+			pause, options := ttl-200*time.Millisecond, []quorum.Option(nil)
+			if name == "no_renewal" { // the lease is granted before the next check, and outlasts the quarantine
+				pause, options = ttl/2-200*time.Millisecond, []quorum.Option{quorum.NoRenew()}
+			}
+			time.Sleep(time.Until(checked.Add(pause)))
+			first, err := old.TryAcquire(ctx, "k", options...)
 			second := <-acquired
 			if second == nil {
 				t.Fatal("the new process has not acquired the lock")
