@@ -15,14 +15,20 @@ import (
 // would lose its lock. The stores on that pool therefore share a second one with the same configuration and hooks.
 // Programs need not close such a store, so the second pool ends with the application's, or when it is no longer used.
 // If the server has no connection for it, the stores use the application's pool.
+//
+// A BeforeConnect hook can select another database, after which the application resets its pool. pgx does not report
+// that, and a store that stayed on the old database would grant locks that the new one grants too. With such a hook, the
+// stores therefore use the second pool only while the application's is full, and replace its connections frequently.
 
 const (
-	ownPoolSize = 8
-	closePoll   = 500 * time.Millisecond // between checks whether the application has closed its pool
+	ownPoolSize    = 8
+	closePoll      = 500 * time.Millisecond // between checks whether the application has closed its pool
+	hookedLifetime = time.Second            // of a connection, if there is a BeforeConnect hook
 )
 
 type ownPool struct {
 	*pgxpool.Pool
+	hooked         bool      // the application's pool has a BeforeConnect hook
 	used, rejected time.Time // guarded by ownPoolsMu
 }
 
@@ -32,7 +38,7 @@ var (
 )
 
 // ownPoolFor returns the pool for the stores on app. That is app itself once it is closed, so that calls fail, and
-// while the server's connection limit leaves the separate pool empty.
+// in the two cases above.
 func ownPoolFor(app *pgxpool.Pool) *pgxpool.Pool {
 	ownPoolsMu.Lock()
 	known := ownPools[app] != nil
@@ -44,15 +50,24 @@ func ownPoolFor(app *pgxpool.Pool) *pgxpool.Pool {
 	defer ownPoolsMu.Unlock()
 	own := ownPools[app]
 	if own == nil {
-		own = &ownPool{Pool: poolLike(app.Config())}
+		config := app.Config()
+		own = &ownPool{hooked: config.BeforeConnect != nil, Pool: poolLike(config)}
 		ownPools[app] = own
 		go own.follow(app) // exits when it has closed the pool
 	}
 	own.used = time.Now()
+	if own.hooked && !isFull(app) {
+		return app
+	}
 	if time.Since(own.rejected) < rejectionMemory && own.Stat().IdleConns()+own.Stat().AcquiredConns() == 0 {
 		return app
 	}
 	return own.Pool
+}
+
+func isFull(pool *pgxpool.Pool) bool {
+	stat := pool.Stat()
+	return stat.AcquiredConns()+stat.ConstructingConns() >= stat.MaxConns()
 }
 
 // noteRejection records that the server had no connection for the separate pool of app.
@@ -74,6 +89,9 @@ func poolLike(config *pgxpool.Config) (pool *pgxpool.Pool) {
 		return pool
 	}
 	config.MaxConns, config.MinConns, config.MinIdleConns = ownPoolSize, 0, 0
+	if config.BeforeConnect != nil {
+		config.MaxConnLifetime, config.MaxConnLifetimeJitter = hookedLifetime, 0
+	}
 	config.BeforeClose = freeingSlot(config.BeforeClose)
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectLimit)
 	pool, _ = pgxpool.NewWithConfig(context.Background(), config)

@@ -186,7 +186,14 @@ func (l *Lease) holderAwaitsRound() bool {
 	case l.q.following && l.DependsOnOldSet():
 		return false // the old stores suffice for a round, but the lease can move only with the votes of the added ones
 	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
-		// The remaining stores matter only while they could complete a quorum that reports no other reader.
+		// A vote above the token may have been proven while a witness of a Force was silent, so that store must be heard.
+		ownToken := l.q.membersWhere(func(m *member) bool {
+			return m.vote == granted && m.extendedRound == l.q.round.n && m.token <= l.q.targetToken
+		})
+		if !l.cfg.Rule.Met(ownToken) {
+			return false
+		}
+		// Otherwise the remaining stores matter only while they could complete a quorum that reports no other reader.
 		unheard := l.q.membersWhere(l.q.roundAwaits)
 		return l.cfg.Rule.Met(l.q.alone()) || !l.cfg.Rule.Met(l.q.alone()|unheard)
 	default:
