@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/redisstore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270109232526-bb438a3cdc05
+	github.com/quorumlock/quorum v0.0.0-20270109234541-7425b3f7b456
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
