@@ -317,6 +317,7 @@ var errorCases = []struct {
 		for _, m := range b.Memory {
 			m.Restart(true)
 		}
+		b.FaultAll(storetest.VerbAcquire, storetest.Latency(time.Microsecond)) // the Locker first learns that the stores were used
 		return testbed.ErrorOf(b.Locker().TryAcquire(t.Context(), "k"))
 	}, "ErrNoQuorum", nil},
 	{"closed", func(t *testing.T, b *testbed.Bed) error {
