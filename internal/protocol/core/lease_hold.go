@@ -187,10 +187,7 @@ func (l *Lease) holderAwaitsRound() bool {
 		return false // the old stores suffice for a round, but the lease can move only with the votes of the added ones
 	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
 		// A vote above the token may have been proven while a witness of a Force was silent, so that store must be heard.
-		ownToken := l.q.membersWhere(func(m *member) bool {
-			return m.vote == granted && m.extendedRound == l.q.round.n && m.token <= l.q.targetToken
-		})
-		if !l.cfg.Rule.Met(ownToken) {
+		if !l.cfg.Rule.Met(l.q.extended() & l.q.mayHaveOwnToken()) {
 			return false
 		}
 		// Otherwise the remaining stores matter only while they could complete a quorum that reports no other reader.

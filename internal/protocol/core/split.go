@@ -12,7 +12,7 @@ import (
 // The client that had the arbiter's vote (arbiter.go) goes first, and the others pause for long enough to let it win.
 //
 // If the other votes form a quorum, they may belong to one holder or to several attempts. A client then judges by their
-// age (see [rival]), which it misjudges if the clients use different TTLs. That, or very slow releases, can leave no winner.
+// age (see [voteAge]), which it misjudges if the clients use different TTLs. That, or very slow releases, can leave no winner.
 
 const (
 	splitAttempts = 4                    // the most that a lease makes if it may not wait
@@ -27,7 +27,7 @@ const (
 func (l *Lease) repeatAfterSplit(now clock.Instant) bool {
 	q := &l.q
 	ownVotes := q.Votes() | q.withVote(conceded) | q.splitMembers() // the last are nested sets in which it had some votes
-	earlierVotes := q.membersWhere(func(m *member) bool { return m.contended() && m.rival != rivalNew })
+	earlierVotes := q.membersWhere(func(m *member) bool { return m.contended() && m.contenderAge != ageNew })
 	switch {
 	case !q.repeatable, q.Failure() != FailureHeld:
 		return false
