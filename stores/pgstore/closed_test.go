@@ -185,8 +185,8 @@ func TestOnlyAnUnsentStatementIsRepeated(t *testing.T) {
 func TestConnectionWithANotificationStaysOpen(t *testing.T) {
 	t.Parallel()
 	_, schema, admin := fresh(t)
-	app := pool(t, shared(t).URL())
-	s, p := store(t, app, pgstore.Schema(schema)), pgstore.OwnPoolFor(app)
+	p := pool(t, shared(t).URL()+"&pool_max_conns=1")
+	s := store(t, p, pgstore.Schema(schema))
 	run(t, p, "listen "+schema)
 	pid := one[int32](t, p, "select pg_backend_pid()")
 	c, err := p.Acquire(t.Context())

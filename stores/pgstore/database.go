@@ -1,6 +1,7 @@
 package pgstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -113,7 +114,7 @@ func queryRow(ctx context.Context, c *pgx.Conn, q query) error {
 // pgxPool is a [database] on a pgx pool.
 type pgxPool struct {
 	pool   func() *pgxpool.Pool
-	app    *pgxpool.Pool // the application's pool, or nil; see ownPoolFor
+	app    *pgxpool.Pool // the application's pool, or nil; see poolFor
 	hedges bool          // the pool uses a hostOrder
 }
 
@@ -183,7 +184,8 @@ func freeingSlot(hook func(*pgx.Conn)) func(*pgx.Conn) {
 	}
 }
 
-func (p *pgxPool) reset() { p.pool().Reset() }
+// reset leaves out the second pool of an application, whose connections are about to expire anyway.
+func (p *pgxPool) reset() { cmp.Or(p.app, p.pool()).Reset() }
 
 type pgxConn struct {
 	*pgx.Conn

@@ -3,33 +3,29 @@ package pgstore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/jackc/puddle/v2"
 )
 
 // This file keeps calls from waiting for the application's queries. If slow ones occupied its pool for 20 s, a holder
-// would lose its lock. The stores on that pool therefore share a second one with the same configuration and hooks.
-// Programs need not close such a store, so the second pool ends with the application's, or when it is no longer used.
-// If the server has no connection for it, the stores use the application's pool.
+// would lose its lock. While that pool is full, its stores therefore share a second one with the same configuration and hooks.
 //
-// A BeforeConnect hook can select another database, after which the application resets its pool. pgx does not report
-// that, and a store that stayed on the old database would grant locks that the new one grants too. With such a hook, the
-// stores therefore use the second pool only while the application's is full, and replace its connections frequently.
+// They do not use the second pool all the time, because the application may switch to another server or database and reset
+// its pool. pgx does not report that, and a store that stayed behind would grant locks that the new server grants too.
+// For the same reason, the second pool replaces its connections frequently.
 
 const (
-	ownPoolSize    = 8
-	closePoll      = 500 * time.Millisecond // between checks whether the application has closed its pool
-	hookedLifetime = time.Second            // of a connection, if there is a BeforeConnect hook
+	ownPoolSize     = 8
+	ownConnLifetime = time.Second
+	ownPoolIdle     = 3 * time.Second // an unused pool is then closed, because programs need not close its stores
 )
 
 type ownPool struct {
 	*pgxpool.Pool
-	hooked         bool      // the application's pool has a BeforeConnect hook
-	used, rejected time.Time // guarded by ownPoolsMu
+	expiry   *time.Timer
+	rejected time.Time // guarded by ownPoolsMu
 }
 
 var (
@@ -37,40 +33,36 @@ var (
 	ownPools   = map[*pgxpool.Pool]*ownPool{} // by the application's pool
 )
 
-// ownPoolFor returns the pool for the stores on app. That is app itself once it is closed, so that calls fail, and
-// in the two cases above.
-func ownPoolFor(app *pgxpool.Pool) *pgxpool.Pool {
-	ownPoolsMu.Lock()
-	known := ownPools[app] != nil
-	ownPoolsMu.Unlock()
-	if !known && isClosed(app) {
+// poolFor returns the pool for the next call of a store on app.
+func poolFor(app *pgxpool.Pool) *pgxpool.Pool {
+	if stat := app.Stat(); stat.AcquiredConns()+stat.ConstructingConns() < stat.MaxConns() {
 		return app
 	}
 	ownPoolsMu.Lock()
 	defer ownPoolsMu.Unlock()
 	own := ownPools[app]
-	if own == nil {
-		config := app.Config()
-		own = &ownPool{hooked: config.BeforeConnect != nil, Pool: poolLike(config)}
+	if own == nil || !own.expiry.Stop() {
+		own = &ownPool{Pool: poolLike(app.Config())}
+		own.expiry = time.AfterFunc(ownPoolIdle, func() { own.retire(app) }) // ends with the calls in progress
 		ownPools[app] = own
-		go own.follow(app) // exits when it has closed the pool
 	}
-	own.used = time.Now()
-	if own.hooked && !isFull(app) {
-		return app
-	}
-	if time.Since(own.rejected) < rejectionMemory && own.Stat().IdleConns()+own.Stat().AcquiredConns() == 0 {
-		return app
+	own.expiry.Reset(ownPoolIdle)
+	if stat := own.Stat(); time.Since(own.rejected) < rejectionMemory && stat.IdleConns()+stat.AcquiredConns() == 0 {
+		return app // the server is at its connection limit
 	}
 	return own.Pool
 }
 
-func isFull(pool *pgxpool.Pool) bool {
-	stat := pool.Stat()
-	return stat.AcquiredConns()+stat.ConstructingConns() >= stat.MaxConns()
+func (own *ownPool) retire(app *pgxpool.Pool) {
+	ownPoolsMu.Lock()
+	if ownPools[app] == own { // otherwise poolFor has already replaced it
+		delete(ownPools, app)
+	}
+	ownPoolsMu.Unlock()
+	own.Close()
 }
 
-// noteRejection records that the server had no connection for the separate pool of app.
+// noteRejection records that the server had no connection for the second pool of app.
 func noteRejection(app *pgxpool.Pool) {
 	ownPoolsMu.Lock()
 	defer ownPoolsMu.Unlock()
@@ -83,38 +75,16 @@ func noteRejection(app *pgxpool.Pool) {
 func poolLike(config *pgxpool.Config) (pool *pgxpool.Pool) {
 	if o := config.New2Options; o != nil {
 		o.MaxConns, o.MinConns, o.MinIdleConns = ownPoolSize, new(int32), new(int32)
+		o.MaxConnLifetime, o.MaxConnLifetimeJitter = new(ownConnLifetime), new(time.Duration)
 		o.BeforeClose = freeingSlot(o.BeforeClose)
 		o.ConnectTimeout = cmp.Or(o.ConnectTimeout, new(connectLimit))
 		pool, _ = pgxpool.New2(context.Background(), config.ConnString(), *o)
 		return pool
 	}
 	config.MaxConns, config.MinConns, config.MinIdleConns = ownPoolSize, 0, 0
-	if config.BeforeConnect != nil {
-		config.MaxConnLifetime, config.MaxConnLifetimeJitter = hookedLifetime, 0
-	}
+	config.MaxConnLifetime, config.MaxConnLifetimeJitter = ownConnLifetime, 0
 	config.BeforeClose = freeingSlot(config.BeforeClose)
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectLimit)
 	pool, _ = pgxpool.NewWithConfig(context.Background(), config)
 	return pool
-}
-
-// follow closes the pool once app is closed, or it has had no use for a minute and its connections have idled out.
-func (own *ownPool) follow(app *pgxpool.Pool) {
-	defer own.Close()
-	for done := false; !done; {
-		time.Sleep(closePoll)
-		closed := isClosed(app)
-		ownPoolsMu.Lock()
-		if done = closed || time.Since(own.used) > time.Minute && own.Stat().TotalConns() == 0; done {
-			delete(ownPools, app)
-		}
-		ownPoolsMu.Unlock()
-	}
-}
-
-// isClosed makes an open pool without connections open one, because only Acquire reveals the difference.
-func isClosed(pool *pgxpool.Pool) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), idlePoll)
-	defer cancel()
-	return pool.Stat().TotalConns() == 0 && errors.Is(pool.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil }), puddle.ErrClosedPool)
 }

@@ -19,7 +19,10 @@ import (
 	"github.com/quorumlock/quorum/stores/pgstore"
 )
 
-// serverSwitch is a process with default settings whose dialer selects one of two servers.
+// switchUnit takes the place of a second, so that the default TTL and MaxTTL keep their ratio but the cases end sooner.
+const switchUnit = 200 * time.Millisecond
+
+// serverSwitch is a process whose dialer selects one of two servers.
 type serverSwitch struct {
 	t        *testing.T
 	schema   string
@@ -54,7 +57,7 @@ func newServerSwitch(t *testing.T, from, to *testserver.PostgresNode, configure 
 }
 
 func (s *serverSwitch) lockerOn(p *pgxpool.Pool) *quorum.Locker {
-	l, err := quorum.New(store(s.t, p, pgstore.Schema(s.schema)))
+	l, err := quorum.New(store(s.t, p, pgstore.Schema(s.schema)), quorum.TTL(15*switchUnit), quorum.MaxTTL(60*switchUnit))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -66,7 +69,7 @@ func (s *serverSwitch) lockerOn(p *pgxpool.Pool) *quorum.Locker {
 func (s *serverSwitch) contend() func() *quorum.Lease {
 	l, acquired := s.lockerOn(pool(s.t, s.to.URL())), make(chan *quorum.Lease, 1)
 	go func() {
-		lease, _ := l.Acquire(s.t.Context(), "k", quorum.Wait(90*time.Second))
+		lease, _ := l.Acquire(s.t.Context(), "k", quorum.Wait(time.Minute))
 		acquired <- lease
 	}()
 	return func() *quorum.Lease { return <-acquired }
@@ -96,7 +99,7 @@ func (s *serverSwitch) wantOneHolder(first, second *quorum.Lease) {
 		s.t.Fatal("the new process has not acquired the lock")
 	}
 	var overlap time.Duration
-	for began := time.Now(); first != nil && first.Err() == nil && second.Err() == nil && overlap < 20*time.Second; {
+	for began := time.Now(); first != nil && first.Err() == nil && second.Err() == nil && overlap < 20*switchUnit; {
 		time.Sleep(10 * time.Millisecond)
 		overlap = time.Since(began)
 	}
@@ -105,7 +108,6 @@ func (s *serverSwitch) wantOneHolder(first, second *quorum.Lease) {
 	}
 }
 
-// Each case uses the default TTL and MaxTTL, so most take more than a minute.
 func TestSwitchOfServersLeavesOneHolder(t *testing.T) {
 	from, to := testserver.Postgres(t), testserver.Postgres(t)
 
@@ -137,7 +139,7 @@ func TestSwitchOfServersLeavesOneHolder(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(37 * time.Second) // the first address check resets the separate pool in any case
+			time.Sleep(37 * switchUnit) // past the first address check
 			s.switched.Store(true)
 			s.app.Reset()
 			s.wantOneHolder(first, s.contend()())
@@ -161,22 +163,20 @@ func TestSwitchOfServersLeavesOneHolder(t *testing.T) {
 
 	// The dialer stands for a DNS name, so the application does not reset its pool. That pool is full for one second,
 	// during the address check.
-	t.Run("name moves while a hooked pool is full", func(t *testing.T) {
+	t.Run("name moves while the pool is full", func(t *testing.T) {
 		t.Parallel()
-		s := newServerSwitch(t, from, to, func(_ *serverSwitch, config *pgxpool.Config) {
-			config.BeforeConnect = func(context.Context, *pgx.ConnConfig) error { return nil }
-		})
+		s := newServerSwitch(t, from, to, nil)
 		s.fillPool()()
 		s.switched.Store(true)
 		second := s.contend()
 		moved := time.Now()
 
-		time.Sleep(32 * time.Second)
+		time.Sleep(32 * switchUnit)
 		time.AfterFunc(time.Second, s.fillPool())
 		if lease, err := s.locker.TryAcquire(t.Context(), "other"); err == nil {
 			_ = lease.Release(t.Context())
 		}
-		time.Sleep(time.Until(moved.Add(59 * time.Second)))
+		time.Sleep(time.Until(moved.Add(59 * switchUnit)))
 		first, _ := s.locker.TryAcquire(t.Context(), "k")
 		s.wantOneHolder(first, second())
 	})
@@ -197,11 +197,11 @@ func TestSwitchOfServersLeavesOneHolder(t *testing.T) {
 		s.switched.Store(true)
 		second := s.contend()
 
-		time.Sleep(32 * time.Second)
+		time.Sleep(32 * switchUnit)
 		if lease, err := s.locker.TryAcquire(t.Context(), "other"); err == nil {
 			_ = lease.Release(t.Context())
 		}
-		time.Sleep(70 * time.Second) // the next call resets the separate pool
+		time.Sleep(70 * switchUnit)
 		atLimit.Store(true)
 		first, _ := s.locker.TryAcquire(t.Context(), "k")
 		s.wantOneHolder(first, second())
