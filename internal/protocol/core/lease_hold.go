@@ -185,12 +185,10 @@ func (l *Lease) holderAwaitsRound() bool {
 		return false
 	case l.q.following && l.DependsOnOldSet():
 		return false // the old stores suffice for a round, but the lease can move only with the votes of the added ones
+	case !l.cfg.Rule.Met(l.q.extended() & l.q.mayHaveOwnToken()):
+		return false // a vote above the token may have been proven while a witness of a Force was silent, so all stores must be heard
 	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
-		// A vote above the token may have been proven while a witness of a Force was silent, so that store must be heard.
-		if !l.cfg.Rule.Met(l.q.extended() & l.q.mayHaveOwnToken()) {
-			return false
-		}
-		// Otherwise the remaining stores matter only while they could complete a quorum that reports no other reader.
+		// The remaining stores matter only while they could complete a quorum that reports no other reader.
 		unheard := l.q.membersWhere(l.q.roundAwaits)
 		return l.cfg.Rule.Met(l.q.alone()) || !l.cfg.Rule.Met(l.q.alone()|unheard)
 	default:
