@@ -62,6 +62,14 @@ func (own *ownPool) retire(app *pgxpool.Pool) {
 	own.Close()
 }
 
+// usesSecondPool reports whether db is an application's pool that has recently been full.
+func usesSecondPool(db database) bool {
+	ownPoolsMu.Lock()
+	defer ownPoolsMu.Unlock()
+	p, ok := db.(*pgxPool)
+	return ok && ownPools[p.app] != nil
+}
+
 // noteRejection records that the server had no connection for the second pool of app.
 func noteRejection(app *pgxpool.Pool) {
 	ownPoolsMu.Lock()
