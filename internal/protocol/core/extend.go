@@ -151,7 +151,7 @@ func (q *Quorum) checkRound(now clock.Instant) {
 		return
 	}
 	rule := q.cfg.Rule
-	extended := q.extended()
+	extended := q.membersWhere(func(m *member) bool { return m.vote == granted && m.extendedRound == q.round.n })
 	waiting := q.membersWhere(q.roundAwaits)&^extended != 0
 
 	// Every quorum includes a witness of any later holder. In a membership change, that holds for the old set until
@@ -175,7 +175,8 @@ func (q *Quorum) checkRound(now clock.Instant) {
 	// votes above that token do not count here: they may have been proven while the reporting store was silent.
 	forced := q.membersWhere(func(m *member) bool { return m.forced && m.vote != granted })
 	if forced != 0 && !q.cfg.Nested && !q.cfg.Bugs.has(BugChallengeIgnored) {
-		if !rule.Met(q.mayHaveOwnToken() &^ forced) {
+		mayHaveOwnToken := q.membersWhere(func(m *member) bool { return m.token <= q.targetToken })
+		if !rule.Met(mayHaveOwnToken &^ forced) {
 			q.lose()
 			return
 		}
@@ -248,16 +249,6 @@ func (q *Quorum) checkRound(now clock.Instant) {
 	if (!waiting && repairing == 0) || q.roundRejected() {
 		q.round.end()
 	}
-}
-
-// extended returns the stores whose votes the latest round has extended.
-func (q *Quorum) extended() Mask {
-	return q.membersWhere(func(m *member) bool { return m.vote == granted && m.extendedRound == q.round.n })
-}
-
-// mayHaveOwnToken returns the stores that are not known to be above the lease's token.
-func (q *Quorum) mayHaveOwnToken() Mask {
-	return q.membersWhere(func(m *member) bool { return m.token <= q.targetToken })
 }
 
 // roundAwaits reports whether the round waits for a request to m that is in flight or has yet to be sent.

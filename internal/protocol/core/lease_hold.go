@@ -142,10 +142,11 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		l.completeExtensions(true)
 		l.emit(Notice{Kind: NoticeRenewed})
 	}
-	if active && !(won && l.holderAwaitsRound()) {
+	if active {
+		// Even a round that has succeeded keeps the holder's next request waiting for a slow store. That store may be
+		// about to report a Force, and a later round or promotion would not wait for its response.
 		return
 	}
-	l.q.round.end() // a round that has succeeded does not keep the holder waiting for a slow store
 	l.renewalStep = renewalNone
 	if won {
 		l.scheduleJoinRound(now)
@@ -175,24 +176,6 @@ func (l *Lease) checkExtension(now clock.Instant) {
 		}
 		l.completeExtensions(false)
 		l.emit(Notice{Kind: NoticeRenewFailed})
-	}
-}
-
-// holderAwaitsRound reports whether a request of the holder only waits for the current round to end.
-func (l *Lease) holderAwaitsRound() bool {
-	switch r := l.requests; {
-	case r == nil:
-		return false
-	case l.q.following && l.DependsOnOldSet():
-		return false // the old stores suffice for a round, but the lease can move only with the votes of the added ones
-	case !l.cfg.Rule.Met(l.q.extended() & l.q.mayHaveOwnToken()):
-		return false // a vote above the token may have been proven while a witness of a Force was silent, so all stores must be heard
-	case r.modeStep == modeCountsReaders || r.modeStep == modeProvesVotes:
-		// The remaining stores matter only while they could complete a quorum that reports no other reader.
-		unheard := l.q.membersWhere(l.q.roundAwaits)
-		return l.cfg.Rule.Met(l.q.alone()) || !l.cfg.Rule.Met(l.q.alone()|unheard)
-	default:
-		return len(r.extensions) > 0 || (l.ChangingMode() && r.modeStep == modeWaits)
 	}
 }
 

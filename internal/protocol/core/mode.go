@@ -126,12 +126,13 @@ func (l *Lease) settleChange(now clock.Instant) {
 	_, won := l.q.RoundState()
 	switch r.modeStep {
 	case modeCountsReaders, modeProvesVotes:
+		alone := l.q.membersWhere(func(m *member) bool { return m.aloneInRound == l.q.round.n })
 		switch {
 		case l.inRound():
 			// The round is still counting the readers.
 		case !won:
 			l.endChange(false, FailureNoQuorum)
-		case l.q.Readers() > 1 && !l.cfg.Rule.Met(l.q.alone()):
+		case l.q.Readers() > 1 && !l.cfg.Rule.Met(alone):
 			// Another reader that holds the lock has a vote in every quorum, unlike one whose release has missed a store.
 			l.endChange(false, FailureHeld)
 		case r.modeStep == modeCountsReaders && l.q.provenVotes() != l.q.Votes():
@@ -215,11 +216,6 @@ func (q *Quorum) noteAlone(m *member, c call, a Response) {
 	if q.mode == Shared && a.Readers <= 1 {
 		m.aloneInRound = c.round
 	}
-}
-
-// alone returns the stores that have reported no other reader in the latest round.
-func (q *Quorum) alone() Mask {
-	return q.membersWhere(func(m *member) bool { return m.aloneInRound == q.round.n })
 }
 
 // provenVotes returns the votes that a promotion may convert. With any other, its new token could

@@ -132,13 +132,13 @@ func TestResumeFailsAfterAnEarlyExpiryHasAdmittedAWriter(t *testing.T) {
 	})
 }
 
-// A Force and its release take place while the round that precedes the promotion waits for a second store.
+// A Force and its release take place while the round that precedes the promotion waits for the spare store.
 func TestForcedReaderCannotPromote(t *testing.T) {
 	withForgetfulStores(t, func(t *testing.T, b *testbed.Bed) {
 		holder, operator := b.View(), b.View()
 		reader, voters, spare := acquireYoung(holder, quorum.Shared())
 		holder.Inject(storetest.Always(storetest.Latency(20*time.Millisecond)), spare)
-		holder.Inject(storetest.Always(storetest.LateReply(30*time.Millisecond)), voters[0])
+		holder.Inject(storetest.Always(storetest.Latency(time.Millisecond)), voters[0])
 		operator.Inject(storetest.Always(testbed.RefuseConnection), voters[0])
 		l := operator.LockerFor(testbed.ThreeStores)
 		time.AfterFunc(5*time.Millisecond, func() { testbed.ForceAndRelease(t, l) })
