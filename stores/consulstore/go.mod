@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/hashicorp/consul/api v1.35.0
-	github.com/quorumlock/quorum v0.0.0-20270109234541-7425b3f7b456
+	github.com/quorumlock/quorum v0.0.0-20270110010322-8ac9f7c2d940
 )
 
 require (

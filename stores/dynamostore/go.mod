@@ -8,7 +8,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.9
 	github.com/aws/aws-sdk-go-v2/service/dynamodb v1.76.6
 	github.com/aws/smithy-go v1.35.0
-	github.com/quorumlock/quorum v0.0.0-20270109234541-7425b3f7b456
+	github.com/quorumlock/quorum v0.0.0-20270110010322-8ac9f7c2d940
 )
 
 require (
