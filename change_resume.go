@@ -78,12 +78,7 @@ func (b *backend) mayOverlookNewSet(set Fingerprint, stageKnown bool, votes []Vo
 	case b.to.Set == nil || set != b.locker.change.Load().route.Load().new.fingerprint: // b lacks the new stores, or they do not matter
 		return !stageKnown
 	}
-	var possible core.Mask
-	for i, v := range votes {
-		if v.Outcome != OutcomeNotHeld {
-			possible = possible.With(i)
-		}
-	}
+	possible := core.MaskOf(votes, func(v Vote) bool { return v.Outcome != OutcomeNotHeld })
 	return b.change.New.Met(possible)
 }
 

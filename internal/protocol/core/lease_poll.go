@@ -49,12 +49,7 @@ const (
 func (l *Lease) pollQueues(now clock.Instant) {
 	w, ready := &l.queue.polls, l.queue.ready
 	halfTurn := max(l.claim()/2, time.Millisecond)
-	var due Mask
-	for i, p := range w.places {
-		if now >= p.pollAt {
-			due = due.With(i)
-		}
-	}
+	due := MaskOf(w.places, func(p queuePlace) bool { return now >= p.pollAt })
 	switch {
 	case ready == 0:
 		w.loneTurn = loneTurnNone

@@ -113,7 +113,7 @@ func (l *Lease) adjustLimit(now clock.Instant) {
 // another round trip. The validity of a lease does not depend on that timeout.
 func (l *Lease) RestartCall(now clock.Instant, store int, seq uint32) {
 	m := &l.q.members[store]
-	if !m.busy() || m.call.seq != seq {
+	if !m.expects(seq) {
 		return
 	}
 	m.footprint = max(m.footprint, footprintStored) // the first request has arrived, even if no later one does (I6)
