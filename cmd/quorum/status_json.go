@@ -22,13 +22,14 @@ type statusJSON struct {
 
 // usageJSON reports how long a lock or semaphore has been held, the number of waiters and the longest wait.
 type usageJSON struct {
-	AgeMS    int64 `json:"age_ms"` // the age of the oldest holder; 0 if unknown
-	Waiting  int   `json:"waiting"`
-	WaitedMS int64 `json:"waited_ms"` // the longest wait
+	AgeMS      int64 `json:"age_ms"` // the age of the oldest holder; 0 if unknown
+	Waiting    int   `json:"waiting"`
+	MaxWaiting int   `json:"max_waiting"` // exceeds Waiting if the number of a semaphore's waiters is between the two
+	WaitedMS   int64 `json:"waited_ms"`   // the longest wait
 }
 
 func newUsageJSON(l view.Lock) usageJSON {
-	usage := usageJSON{Waiting: l.Waiting, WaitedMS: l.Waited.Milliseconds()}
+	usage := usageJSON{Waiting: l.Waiting, MaxWaiting: l.MaxWaiting, WaitedMS: l.Waited.Milliseconds()}
 	if l.Held {
 		usage.AgeMS = l.Age.Milliseconds()
 	}

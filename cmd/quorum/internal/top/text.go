@@ -3,7 +3,6 @@ package top
 import (
 	"cmp"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -67,7 +66,7 @@ func Locks(w io.Writer, locks []view.Lock) error {
 	var rows [][]string
 	var notes []string
 	for _, l := range locks {
-		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), strconv.Itoa(l.Waiting), waited(l, view.Age)})
+		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), view.WaiterCount(l), waited(l, view.Age)})
 		notes = append(notes, l.Why)
 	}
 	return writeTable(w, []string{"KEY", "HOLDER", "AGE", "WAITERS", "WAITED"}, rows, notes)
