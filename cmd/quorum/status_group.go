@@ -27,19 +27,9 @@ func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Sta
 	case !isMembersKey:
 		return printLines(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
 	}
-	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
-	list, err := s.listQuickly(ctx)
-	if err != nil {
-		return err
-	}
-	return printGroup(w, group, view.MemberLabels(name, list.Listing))
-}
-
-// printGroup prints the table of members. labels has their own labels by process.
-func printGroup(w io.Writer, group view.Group, labels map[string]string) error {
 	var rows [][]string
 	for _, m := range group {
-		rows = append(rows, []string{view.ShortLabel(cmp.Or(labels[m.Process], m.Process)), fmt.Sprint(m.Count()), m.State()})
+		rows = append(rows, []string{view.ShortLabel(m.Process), fmt.Sprint(m.Count()), m.State()})
 	}
 	fmt.Fprintln(w)
 	return cmp.Or(top.Table(w, []string{"MEMBER", "PARTITIONS", "STATE"}, rows), printLines(w, group.Summary()))

@@ -35,17 +35,3 @@ func TestGroupCountsPartitionsWithoutAnOwner(t *testing.T) {
 		}
 	}
 }
-
-func TestMemberLabelsOmitAProcessWithSeveralLabels(t *testing.T) {
-	list := &quorum.Listing{}
-	for key, label := range map[string]string{
-		"orders#partition:0": "a (web-1 pid 7)", "orders#partition:1": "b (web-1 pid 7)",
-		"orders#partition:2": "c (web-2 pid 7)", "job": "d (web-2 pid 7)",
-	} {
-		state := quorum.State{Holders: []quorum.Holder{{Label: label}}}
-		list.Names = append(list.Names, &quorum.Status{Key: key, Stores: []quorum.StoreStatus{{State: state}}})
-	}
-	if got := MemberLabels("orders", list); len(got) != 1 || got["web-2 pid 7"] != "c (web-2 pid 7)" {
-		t.Errorf("MemberLabels = %q", got)
-	}
-}
