@@ -12,20 +12,15 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
-// showGroup prints the partition group whose members hold the key of status. If the key is only the name
-// of a group, it prints the command to use. It prints nothing for any other key.
+// showGroup prints the partition group whose members hold the key of status. It prints nothing for any other key.
 func (s *session) showGroup(ctx context.Context, w io.Writer, status *quorum.Status) error {
-	name, isMembersKey := strings.CutSuffix(status.Key, view.MembersSuffix)
-	if !isMembersKey && status.Verdict != quorum.VerdictFree {
+	if !strings.HasSuffix(status.Key, view.MembersSuffix) {
 		return nil
 	}
-	usage, _ := s.Lookup(ctx, name+view.MembersSuffix) // empty during an outage, which status reports, or if the key is too long
+	usage, _ := s.Lookup(ctx, status.Key) // empty during an outage, which status reports
 	group := view.GroupOf(usage.Holders)
-	switch {
-	case len(group) == 0:
+	if len(group) == 0 {
 		return nil
-	case !isMembersKey:
-		return printLines(w, "a partition group has this name: see quorum status "+quote(name+view.MembersSuffix))
 	}
 	var rows [][]string
 	for _, m := range group {

@@ -45,7 +45,6 @@ func TestOperatorCanReadAPartitionGroup(t *testing.T) {
 		return strings.Contains(run(t, set, "status", key).stdout.String(), "partitions: 2 with an owner, 1 without")
 	})
 	expectOutput(t, set, []string{"status", key}, `^\S+ pid \d+ +2 +active$`)
-	run(t, set, "status", "orders").expect(0).output("orders: free", "quorum status 'orders#members'")
 
 	encoded := regexp.MustCompile(`[\w-]{8}\.[0-9a-f]{11}`)
 	for _, args := range [][]string{{"status", key}, {"list"}} {
