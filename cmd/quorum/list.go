@@ -40,6 +40,8 @@ Exit codes:
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return exit.Usagef("quorum list takes no arguments; to inspect a single lock, use quorum status KEY")
+			} else if limit < 0 {
+				return exit.Usagef("--max %d: must not be negative; 0 lists all locks", limit)
 			}
 			return nil
 		},
