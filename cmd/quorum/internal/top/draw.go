@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -52,6 +51,9 @@ func draw(s *view.Snapshot, dim size, skip int) []line {
 			style = yellow
 		}
 		screen = append(screen, wrap(s.Spare, style, dim.width)...)
+	}
+	if s.Stage != "" {
+		screen = append(screen, wrap(s.Stage, bold, dim.width)...)
 	}
 	if s.Warning != "" {
 		screen = append(screen, wrap("warning: "+s.Warning, yellow, dim.width)...)
@@ -97,36 +99,22 @@ func page(locks []line, skip, room int) []line {
 }
 
 func storeLines(s *view.Snapshot, width int) []line {
-	columns := []column{{title: "STORE", minWidth: 12}, {title: "LATENCY", right: true, dropOrder: 1}, {title: "STATE"}}
+	columns := []column{{title: "STORE", minWidth: 12}, {title: "LATENCY", right: true, dropOrder: 1}, {title: "STATE"}, {title: "SINCE", dropOrder: 2}}
 	var rows [][]string
 	var notes, styles []string
 	for _, store := range s.Stores {
-		took, state := "", stateText(store)
+		var took, since string
 		if store.State != view.Silent {
-			took = formatDuration(store.Took)
+			took = fmt.Sprintf("%.1fms", store.Took.Seconds()*1000)
 		}
 		if !store.Since.IsZero() {
-			state += " since " + formatTime(store.Since, s.At)
+			since = formatTime(store.Since, s.At)
 		}
-		rows = append(rows, []string{store.Name, took, state})
+		rows = append(rows, []string{store.Name, took, store.Brief, since})
 		notes = append(notes, store.Text)
 		styles = append(styles, map[string]string{view.Silent: red, view.Other: red, view.Quarantined: yellow}[store.State])
 	}
 	return tableLines(columns, rows, notes, styles, width)
-}
-
-func stateText(s view.Store) string {
-	switch {
-	case s.State == view.Voting:
-		return "available"
-	case s.State == view.Quarantined:
-		return "quarantined"
-	case s.State == view.Other:
-		return "misconfigured"
-	case s.Kind == failure.Unreachable, s.Kind == failure.Timeout:
-		return "down"
-	}
-	return "failing"
 }
 
 // tableLines returns a table with a note below each row that has one.
@@ -155,18 +143,17 @@ func lockLines(s *view.Snapshot, width int) []line {
 		{title: "WAITERS", right: true, dropOrder: 1}, {title: "WAITED", right: true, dropOrder: 3}, {title: "LEFT", right: true, dropOrder: 4},
 		{title: "TOKEN", right: true, dropOrder: 6}, {title: "VOTES", dropOrder: 5},
 	}
-	seconds := func(d time.Duration) string { return formatDuration(d.Round(time.Second)) }
 	var rows [][]string
 	var notes, styles []string
 	for _, l := range s.Locks {
 		var left, token, votes, style string
 		if h := l.Holders[0]; l.Slots == 0 { // each slot has its own
-			left, token, votes = seconds(h.Left), fmt.Sprint(h.Token), fmt.Sprintf("%d/%d", h.Votes, len(s.Stores))
+			left, token, votes = view.Age(h.Left), fmt.Sprint(h.Token), fmt.Sprintf("%d/%d", h.Votes, len(l.Votes))
 		}
 		if l.Why != "" {
-			style = yellow
+			left, style = "", yellow // the time of too few votes says nothing about the lease
 		}
-		rows = append(rows, []string{l.Name, l.Who, seconds(l.Age), fmt.Sprint(l.Waiting), waited(l, seconds), left, token, votes})
+		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), view.WaiterCount(l), view.LongestWait(l), left, token, votes})
 		notes, styles = append(notes, l.Why), append(styles, style)
 	}
 	return tableLines(columns, rows, notes, styles, width)
@@ -205,23 +192,4 @@ func fill(words []string, style string, width int) (all []line) {
 		row = strings.TrimPrefix(row+" "+word, " ")
 	}
 	return append(all, line{row, style})
-}
-
-// formatDuration formats a duration with about two digits and one unit.
-func formatDuration(d time.Duration) string {
-	switch {
-	case d <= 0:
-		return "0s"
-	case d < 10*time.Millisecond:
-		return fmt.Sprintf("%.1fms", d.Seconds()*1000)
-	case d < time.Second:
-		return fmt.Sprintf("%dms", d.Milliseconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	}
-	return fmt.Sprintf("%dd", d/(24*time.Hour))
 }

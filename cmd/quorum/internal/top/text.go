@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"strings"
-	"time"
 
 	"golang.org/x/term"
 
@@ -66,18 +65,10 @@ func Locks(w io.Writer, locks []view.Lock) error {
 	var rows [][]string
 	var notes []string
 	for _, l := range locks {
-		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), view.WaiterCount(l), waited(l, view.Age)})
+		rows = append(rows, []string{l.Name, l.Who, view.Age(l.Age), view.WaiterCount(l), view.LongestWait(l)})
 		notes = append(notes, l.Why)
 	}
 	return writeTable(w, []string{"KEY", "HOLDER", "AGE", "WAITERS", "WAITED"}, rows, notes)
-}
-
-// waited formats the longest wait, or a dash if nobody waits.
-func waited(l view.Lock, format func(time.Duration) string) string {
-	if l.Waiting == 0 {
-		return "-"
-	}
-	return format(l.Waited)
 }
 
 func writeTable(w io.Writer, titles []string, rows [][]string, notes []string) error {
