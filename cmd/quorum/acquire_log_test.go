@@ -26,7 +26,7 @@ func acquireLogged(t *testing.T, set string, flags ...string) *loggedHold {
 	t.Helper()
 	h := &loggedHold{t: t, set: set, log: filepath.Join(t.TempDir(), "log")}
 	h.handle = acquire(t, set, append(flags, "--ttl=1m", "--log", h.log, "key")...)
-	h.renewer = holderOf(t, set, mustParseHandle(t, h.handle).last().key)
+	h.renewer = holderOf(t, set, mustParseHandle(t, h.handle).Last().Key)
 	return h
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/session"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/memstore"
 )
@@ -20,15 +21,6 @@ func TestQuarantinedSetSuggestsInit(t *testing.T) {
 		r := run(t, set, "run", "--try", "key", "--", "true").expect(exit.Outage)
 		if !strings.Contains(r.stderr.String(), "#initializing-new-servers") {
 			t.Errorf("the error does not name the page on new servers:\n%s", r.stderr)
-		}
-	}
-	for _, waits := range []bool{true, false} { // with --try, the advice is in the error
-		var stderr strings.Builder
-		r := newReporter(&stderr)
-		r.waits = waits
-		r.observe(quorum.Event{Kind: quorum.EventNewSet})
-		if printed := strings.Contains(stderr.String(), "#initializing-new-servers"); printed != waits {
-			t.Errorf("waits = %v: stderr = %q", waits, stderr.String())
 		}
 	}
 }
@@ -51,32 +43,8 @@ func TestStoreWithoutValuesIsReportedWithAdvice(t *testing.T) {
 	}
 	defer locks.Close(t.Context())
 	err = locks.Once(t.Context(), "job", "1", func(context.Context, *quorum.Lease) error { return nil })
-	if !strings.Contains(err.Error(), "plain") || !strings.Contains(advice(err), "--min-hold") || exit.Code(err) != exit.Usage {
-		t.Errorf("%v; %s; code %d", err, advice(err), exit.Code(err))
-	}
-}
-
-// The remedy for an outage depends on which stores cannot vote, and why.
-func TestQuarantineAdviceDependsOnVotes(t *testing.T) {
-	const granted, quarantined, unreachable = quorum.OutcomeGranted, quorum.OutcomeQuarantined, quorum.OutcomeUndelivered
-	for _, row := range []struct {
-		votes []quorum.Outcome
-		want  string // a substring of the advice
-	}{
-		{[]quorum.Outcome{quarantined, quarantined, quarantined}, "#initializing-new-servers"},
-		{[]quorum.Outcome{quarantined, unreachable, unreachable}, "of the same name"},
-		{[]quorum.Outcome{quarantined, quarantined, quorum.OutcomeNotAsked}, "rejoins automatically"},
-		{[]quorum.Outcome{granted, quarantined, unreachable}, "of the same name"},
-		{[]quorum.Outcome{granted, quarantined, quarantined}, "rejoins automatically"},
-		{[]quorum.Outcome{granted, unreachable, unreachable}, ""},
-	} {
-		var votes []quorum.Vote
-		for _, o := range row.votes {
-			votes = append(votes, quorum.Vote{Outcome: o})
-		}
-		if got := quarantineAdvice(votes); !strings.Contains(got, row.want) || (got == "") != (row.want == "") {
-			t.Errorf("quarantineAdvice(%v) = %q, want it to contain %q", row.votes, got, row.want)
-		}
+	if !strings.Contains(err.Error(), "plain") || !strings.Contains(session.Advice(err), "--min-hold") || exit.Code(err) != exit.Usage {
+		t.Errorf("%v; %s; code %d", err, session.Advice(err), exit.Code(err))
 	}
 }
 

@@ -127,7 +127,7 @@ func TestHandleCommandSeesChangeThatBeginsWhileRenewerIsSilent(t *testing.T) {
 			file, newFile := write(t, "stores", strings.Join(all[:3], "\n")), write(t, "new-stores", "")
 			flags := []string{"--stores-file", file, "--new-stores-file", newFile, "--max-ttl", shortTTL.String()}
 			handle := acquire(t, "", slices.Concat(flags, shortLeases, []string{"key"})...)
-			path := socketPath(mustParseHandle(t, handle))
+			path := socketOf(t, handle)
 			if err := os.Rename(path, path+".real"); err != nil {
 				t.Fatal(err)
 			}

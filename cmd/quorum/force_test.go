@@ -44,7 +44,7 @@ func TestForceWithTokenEvictsOnlyThatHolder(t *testing.T) {
 func TestForceWithTokenTellsReadersFromAnEarlierWriter(t *testing.T) {
 	t.Parallel()
 	set := stores(t)
-	writer := strings.TrimSpace(run(t, set, "run", "key", "--", "printenv", tokenVariable).expect(0).stdout.String())
+	writer := strings.TrimSpace(run(t, set, "run", "key", "--", "printenv", "QUORUM_TOKEN").expect(0).stdout.String())
 	readers := tokenOf(t, set, acquire(t, set, "--shared", "key"))
 	acquire(t, set, "--shared", "key") // receives the same token
 	run(t, set, "force", "key").expect(64).mentions("pass --yes --token " + readers + " to confirm")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/handle"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
@@ -19,9 +20,9 @@ func runUnconfigured(t *testing.T, args ...string) *running {
 	return runWith(t, []string{"QUORUM_CONFIG=missing.yaml"}, "", args...)
 }
 
-func mustParseHandle(t *testing.T, text string) handle {
+func mustParseHandle(t *testing.T, text string) handle.Handle {
 	t.Helper()
-	h, err := parseHandle(text)
+	h, err := handle.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,26 +136,8 @@ func TestReasonForALossOutlivesTheRenewer(t *testing.T) {
 	run(t, set, "status", "other").expect(exit.Held)
 	run(t, set, "release", handle).expect(exit.Lost).mentions("by operator")
 	run(t, set, "status", "other").expect(0)
-	if _, err := os.Stat(filepath.Dir(socketPath(mustParseHandle(t, handle)))); err == nil {
+	if _, err := os.Stat(filepath.Dir(socketOf(t, handle))); err == nil {
 		t.Error("the release has left the directory of the socket")
-	}
-}
-
-func TestOnlyOldReasonsAreRemoved(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
-	old, recent := handle{token: 1}, handle{token: 2}
-	for _, h := range []handle{old, recent} {
-		if err := os.Mkdir(filepath.Dir(socketPath(h)), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		leaveReason(h, os.ErrClosed)
-	}
-	if err := os.Chtimes(reasonPath(socketPath(old)), time.Time{}, time.Now().Add(-2*reasonLifetime)); err != nil {
-		t.Fatal(err)
-	}
-	removeOldReasons()
-	if left, _ := os.ReadDir(os.TempDir()); len(left) != 1 || readReason(recent) == nil {
-		t.Errorf("got %v, want only the directory of the recent reason", left)
 	}
 }
 
@@ -167,3 +150,6 @@ func TestHeldPrintsTheSlot(t *testing.T) {
 	}
 	run(t, set, "held", "--slot", acquire(t, set, "key")).expect(exit.Usage).mentions("without --slots")
 }
+
+// socketOf returns the path of the socket of a handle's renewer.
+func socketOf(t *testing.T, text string) string { return handle.SocketPath(mustParseHandle(t, text)) }

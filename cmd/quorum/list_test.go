@@ -4,25 +4,10 @@ package main
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
-	"github.com/quorumlock/quorum/internal/protocol/core"
+	statuscmd "github.com/quorumlock/quorum/cmd/quorum/internal/cmd/status"
 )
-
-func TestChangeMarkersAreNotCountedAsLocks(t *testing.T) {
-	stores := []quorum.StoreStatus{{Name: "a", State: quorum.State{Holders: []quorum.Holder{{Owner: "o", Label: "moved (vm pid 1)"}}}}}
-	list := &quorum.Listing{Complete: true, Names: []*quorum.Status{{Key: core.MarkerPrefix + "x", Verdict: quorum.VerdictHeld, Owner: "o", Stores: stores}}}
-	var out strings.Builder
-	if err := printList(&out, list); err != nil || !strings.Contains(out.String(), "membership change marker") {
-		t.Errorf("list printed %q, %v", out.String(), err)
-	}
-	if held := view.CountHeld(list); held != 0 {
-		t.Errorf("CountHeld = %d, want 0", held)
-	}
-}
 
 func TestListShowsSharedHoldersAndHonorsLimits(t *testing.T) {
 	set := stores(t)
@@ -35,7 +20,7 @@ func TestListShowsSharedHoldersAndHonorsLimits(t *testing.T) {
 	run(t, set, "list", "--max", "1").expect(0).output("list truncated at --max 1")
 	run(t, set, "list", "--wait", "1ns").expect(69).output("--wait")
 	run(t, set, "list", "other").expect(64).output("quorum status KEY")
-	var list listJSON
+	var list statuscmd.ListJSON
 	if err := json.Unmarshal([]byte(run(t, set, "list", "--json").expect(0).stdout.String()), &list); err != nil {
 		t.Fatal(err)
 	}

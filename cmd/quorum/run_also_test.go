@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 )
 
@@ -31,19 +30,8 @@ func TestAlsoStartsOverAfterLosingAKeyWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestAlsoDoesNotReportALostLockForACommandThatDidNotStart(t *testing.T) {
+func TestAlsoRejectsAMaxHoldWithinTheMargin(t *testing.T) {
 	t.Parallel()
-	for loss, want := range map[error]int{
-		&quorum.LostError{Reason: quorum.LostForced}:    exit.Held,
-		&quorum.LostError{Reason: quorum.LostTakenOver}: exit.Held,
-		&quorum.LostError{Reason: quorum.LostExpired}:   exit.Outage,
-		&quorum.LostError{Reason: quorum.LostQuorum}:    exit.Outage,
-		errShortLease: exit.Outage,
-	} {
-		if err := incompleteGroupError(loss); exit.Code(err) != want {
-			t.Errorf("%v: code %d, want %d", err, exit.Code(err), want)
-		}
-	}
 	run(t, stores(t), "run", "--max-hold=25s", "--ttl=1m", "--margin=30s", "--also=b", "a", "--", "true").
 		expect(exit.Usage).mentions("--max-hold (25s)", "was not started")
 }

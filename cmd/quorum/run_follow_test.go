@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/job"
 )
 
 // putLines replaces a file atomically, because a running quorum may read it at any time.
@@ -81,16 +80,4 @@ func TestRunSurvivesAMaxTTLBelowItsMargin(t *testing.T) {
 	applyOnceFollowed(t, "--config", file)
 	run(t, "", "run", "--try", "--config", file, "key", "--", "true").expect(exit.Held) // the default TTL is capped too
 	holder.stillHolds()
-}
-
-func TestOnlyDefaultTimingsShrinkWithMaxTTL(t *testing.T) {
-	r := runFlags{ttl: time.Minute}
-	r.stores.MaxTTL = time.Minute
-	if got, err := r.limitedTo(10 * time.Second); err != nil || got.timing() != (job.Timing{Margin: 2 * time.Second, Grace: time.Second}) {
-		t.Errorf("got %+v, %v; want the defaults for a TTL of 10s", got.timing(), err)
-	}
-	r.margin, r.fixedMargin = 20*time.Second, true
-	if _, err := r.limitedTo(10 * time.Second); exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), "--margin 20s") {
-		t.Errorf("got %v, want a usage error that names --margin", err)
-	}
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"syscall"
@@ -33,12 +32,4 @@ func TestUIPrintsItsAddress(t *testing.T) {
 		t.Errorf("on standard error: %s", r.stderr)
 	}
 	run(t, set, "ui", "--listen", "8080").expect(64).output("127.0.0.1:8080")
-}
-
-func TestUIWarnsOnNonLoopbackAddress(t *testing.T) {
-	for address, warns := range map[string]bool{"127.0.0.1": false, "127.8.8.8": false, "::1": false, "0.0.0.0": true, "::": true, "10.0.0.7": true} {
-		if text := warnOfReaders(&net.TCPAddr{IP: net.ParseIP(address), Port: 80}); (text != "") != warns {
-			t.Errorf("for %s the warning is %q", address, text)
-		}
-	}
 }

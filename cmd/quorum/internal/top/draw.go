@@ -1,27 +1,19 @@
-// Package top lays out the state of stores and locks for a terminal: the screen of quorum top, and the
-// tables and paragraphs of the other commands.
+// Package top draws the screen of quorum top.
 package top
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
-// line is a line of the screen.
-type line struct {
-	text  string
-	style string // an escape sequence, or empty
-}
-
 const (
 	bold   = "\x1b[1m"
-	faint  = "\x1b[2m"
 	red    = "\x1b[31m"
 	green  = "\x1b[32m"
 	yellow = "\x1b[33m"
@@ -37,27 +29,27 @@ const (
 )
 
 // draw returns the lines of a screen, scrolled past the first skip locks.
-func draw(s *view.Snapshot, dim size, skip int) []line {
+func draw(s *view.Snapshot, dim size, skip int) []layout.Line {
 	if s.Stores == nil {
-		return []line{{"querying the stores…", ""}}
+		return []layout.Line{{Text: "querying the stores…"}}
 	}
 	style := bold + green
 	if !s.Given {
 		style = bold + red
 	}
-	screen := wrap(s.Answer, style, dim.width)
+	screen := layout.Wrap(s.Answer, style, dim.width)
 	if s.Spare != "" {
 		style = ""
 		if slices.ContainsFunc(s.Stores, func(store view.Store) bool { return store.State != view.Voting }) {
 			style = yellow
 		}
-		screen = append(screen, wrap(s.Spare, style, dim.width)...)
+		screen = append(screen, layout.Wrap(s.Spare, style, dim.width)...)
 	}
 	if s.Warning != "" {
-		screen = append(screen, wrap("warning: "+s.Warning, yellow, dim.width)...)
+		screen = append(screen, layout.Wrap("warning: "+s.Warning, yellow, dim.width)...)
 	}
-	screen = append(append(append(screen, line{}), storeLines(s, dim.width)...), line{})
-	screen = append(screen, wrap(cmp.Or(s.Held, "listing locks…"), bold, dim.width)...)
+	screen = append(append(append(screen, layout.Line{}), storeLines(s, dim.width)...), layout.Line{})
+	screen = append(screen, layout.Wrap(cmp.Or(s.Held, "listing locks…"), bold, dim.width)...)
 	locks := lockLines(s, dim.width)
 	changes := changeLines(s, dim.width)
 	if dim.height > 0 {
@@ -71,18 +63,18 @@ func draw(s *view.Snapshot, dim size, skip int) []line {
 	}
 	screen = append(screen, locks...)
 	if len(changes) > 0 {
-		screen = append(append(screen, line{}), changes...)
+		screen = append(append(screen, layout.Line{}), changes...)
 	}
 	for i := range screen {
 		if dim.width > 0 {
-			screen[i].text = truncate(screen[i].text, dim.width, true)
+			screen[i].Text = layout.Truncate(screen[i].Text, dim.width, true)
 		}
 	}
 	return screen
 }
 
 // page returns the header and as many locks as fit.
-func page(locks []line, skip, room int) []line {
+func page(locks []layout.Line, skip, room int) []layout.Line {
 	if len(locks) <= room || room < 2 {
 		return locks[:min(len(locks), max(room, 0))]
 	}
@@ -93,11 +85,11 @@ func page(locks []line, skip, room int) []line {
 		return append(titles, rest...)
 	}
 	more := fmt.Sprintf("… %d more (space: next page, b: previous page)", len(rest)-room+2)
-	return append(append(titles, rest[:room-2]...), line{more, faint})
+	return append(append(titles, rest[:room-2]...), layout.Line{Text: more, Style: layout.Faint})
 }
 
-func storeLines(s *view.Snapshot, width int) []line {
-	columns := []column{{title: "STORE", minWidth: 12}, {title: "LATENCY", right: true, dropOrder: 1}, {title: "STATE"}}
+func storeLines(s *view.Snapshot, width int) []layout.Line {
+	columns := []layout.Column{{Title: "STORE", MinWidth: 12}, {Title: "LATENCY", Right: true, DropOrder: 1}, {Title: "STATE"}}
 	var rows [][]string
 	var notes, styles []string
 	for _, store := range s.Stores {
@@ -112,7 +104,7 @@ func storeLines(s *view.Snapshot, width int) []line {
 		notes = append(notes, store.Text)
 		styles = append(styles, map[string]string{view.Silent: red, view.Other: red, view.Quarantined: yellow}[store.State])
 	}
-	return tableLines(columns, rows, notes, styles, width)
+	return layout.TableLines(columns, rows, notes, styles, width)
 }
 
 func stateText(s view.Store) string {
@@ -129,31 +121,14 @@ func stateText(s view.Store) string {
 	return "failing"
 }
 
-// tableLines returns a table with a note below each row that has one.
-func tableLines(columns []column, rows [][]string, notes, styles []string, width int) (all []line) {
-	for i, text := range table(columns, rows, width) {
-		if i == 0 {
-			all = append(all, line{text, faint})
-			continue
-		}
-		all = append(all, line{text, styles[i-1]})
-		if notes[i-1] != "" {
-			for _, note := range wrap(notes[i-1], styles[i-1], max(width-2, 0)) {
-				all = append(all, line{"  " + note.text, note.style})
-			}
-		}
-	}
-	return all
-}
-
-func lockLines(s *view.Snapshot, width int) []line {
+func lockLines(s *view.Snapshot, width int) []layout.Line {
 	if len(s.Locks) == 0 {
 		return nil
 	}
-	columns := []column{
-		{title: "KEY", minWidth: 20}, {title: "HOLDER", minWidth: 18, head: true}, {title: "AGE", right: true, dropOrder: 2},
-		{title: "WAITERS", right: true, dropOrder: 1}, {title: "WAITED", right: true, dropOrder: 3}, {title: "LEFT", right: true, dropOrder: 4},
-		{title: "TOKEN", right: true, dropOrder: 6}, {title: "VOTES", dropOrder: 5},
+	columns := []layout.Column{
+		{Title: "KEY", MinWidth: 20}, {Title: "HOLDER", MinWidth: 18, Head: true}, {Title: "AGE", Right: true, DropOrder: 2},
+		{Title: "WAITERS", Right: true, DropOrder: 1}, {Title: "WAITED", Right: true, DropOrder: 3}, {Title: "LEFT", Right: true, DropOrder: 4},
+		{Title: "TOKEN", Right: true, DropOrder: 6}, {Title: "VOTES", DropOrder: 5},
 	}
 	seconds := func(d time.Duration) string { return formatDuration(d.Round(time.Second)) }
 	var rows [][]string
@@ -166,19 +141,19 @@ func lockLines(s *view.Snapshot, width int) []line {
 		if l.Why != "" {
 			style = yellow
 		}
-		rows = append(rows, []string{l.Name, l.Who, seconds(l.Age), fmt.Sprint(l.Waiting), waited(l, seconds), left, token, votes})
+		rows = append(rows, []string{l.Name, l.Who, seconds(l.Age), fmt.Sprint(l.Waiting), layout.Waited(l, seconds), left, token, votes})
 		notes, styles = append(notes, l.Why), append(styles, style)
 	}
-	return tableLines(columns, rows, notes, styles, width)
+	return layout.TableLines(columns, rows, notes, styles, width)
 }
 
-func changeLines(s *view.Snapshot, width int) (all []line) {
+func changeLines(s *view.Snapshot, width int) (all []layout.Line) {
 	for _, c := range s.Recent[:min(len(s.Recent), maxChanges)] {
 		style := ""
 		if c.Bad {
 			style = red
 		}
-		all = append(all, wrap(formatTime(c.At, s.At)+" "+c.Text, style, width)...)
+		all = append(all, layout.Wrap(formatTime(c.At, s.At)+" "+c.Text, style, width)...)
 	}
 	return all
 }
@@ -189,22 +164,6 @@ func formatTime(t, now time.Time) string {
 		return t.Format(time.TimeOnly)
 	}
 	return t.Format("Jan 2 15:04:05")
-}
-
-// wrap breaks text into lines at spaces.
-func wrap(text, style string, width int) []line { return fill(strings.Fields(text), style, width) }
-
-// fill puts as many words on each line as fit.
-func fill(words []string, style string, width int) (all []line) {
-	row := ""
-	for _, word := range words {
-		if row != "" && width > 0 && cells(row)+1+cells(word) > width {
-			all = append(all, line{row, style})
-			row = ""
-		}
-		row = strings.TrimPrefix(row+" "+word, " ")
-	}
-	return append(all, line{row, style})
 }
 
 // formatDuration formats a duration with about two digits and one unit.

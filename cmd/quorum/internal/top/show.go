@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -17,7 +18,7 @@ func IsScreen(f *os.File) bool { return term.IsTerminal(int(f.Fd())) && os.Geten
 
 // Plain writes a snapshot as text.
 func Plain(w io.Writer, s *view.Snapshot) error {
-	return writeLines(w, append([]line{{text: s.At.Format(plainTimestamp)}}, draw(s, size{}, 0)...))
+	return layout.WriteLines(w, append([]layout.Line{{Text: s.At.Format(plainTimestamp)}}, draw(s, size{}, 0)...))
 }
 
 const (
@@ -91,22 +92,22 @@ func read(ctx context.Context, in io.Reader, keys chan<- string) {
 }
 
 // screen returns the terminal output that replaces the previous frame with lines.
-func screen(lines []line, dim size, color bool) string {
+func screen(lines []layout.Line, dim size, color bool) string {
 	var text strings.Builder
 	text.WriteString("\x1b[H")
 	lines = lines[:min(len(lines), dim.height-1)]
 	for _, l := range lines {
-		if color && l.style != "" {
-			text.WriteString(l.style + l.text + "\x1b[0m")
+		if color && l.Style != "" {
+			text.WriteString(l.Style + l.Text + "\x1b[0m")
 		} else {
-			text.WriteString(l.text)
+			text.WriteString(l.Text)
 		}
 		text.WriteString("\x1b[K\r\n")
 	}
 	text.WriteString("\x1b[J") // clear the rest of the previous frame
 	if color {
-		text.WriteString(faint)
+		text.WriteString(layout.Faint)
 	}
-	text.WriteString("\x1b[999H" + truncate("press q to quit", dim.width, true) + "\x1b[0m") // in the last line
+	text.WriteString("\x1b[999H" + layout.Truncate("press q to quit", dim.width, true) + "\x1b[0m") // in the last line
 	return text.String()
 }

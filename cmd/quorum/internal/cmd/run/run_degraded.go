@@ -1,0 +1,47 @@
+//go:build unix
+
+package run
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/session"
+	"github.com/quorumlock/quorum/internal/engine/delay"
+)
+
+const (
+	// restartAllowance is how long a store may be unavailable before an unattended job warns about it.
+	restartAllowance = 30 * time.Second
+	// restartPollInterval is the initial time between two queries of the stores. It doubles up to
+	// maxRestartPollInterval.
+	restartPollInterval    = 250 * time.Millisecond
+	maxRestartPollInterval = 2 * time.Second
+)
+
+// reportLastingDegradation is like reportDegraded, but stays silent about a store that may merely be
+// restarting, because cron mails any output. It reports such a store only if it is still unavailable
+// after restartAllowance. It gives up when running is canceled, so it never delays the exit.
+func reportLastingDegradation(running context.Context, s *session.Session, stores []quorum.StoreStatus) {
+	end, wait := time.Now().Add(restartAllowance), restartPollInterval
+	for session.DegradedText(stores) != "" && !slices.ContainsFunc(stores, needsRepair) && time.Now().Before(end) {
+		if !delay.Sleep(running, wait) {
+			return
+		}
+		stores, wait = s.StoreStatuses(running), min(2*wait, maxRestartPollInterval)
+		if running.Err() != nil {
+			return
+		}
+	}
+	s.ReportDegraded(stores)
+}
+
+// needsRepair reports whether a store has failed in a way that no restart explains. A server that is
+// shutting down may also abort a TLS handshake or reject writes.
+func needsRepair(store quorum.StoreStatus) bool {
+	return slices.Contains([]failure.Kind{failure.Mismatch, failure.Duplicate, failure.Authentication, failure.Permission, failure.Unsupported},
+		failure.Of(store.Err))
+}
