@@ -46,6 +46,20 @@ func (w WallClock) Next(t time.Time) time.Time {
 	return time.Time{}
 }
 
+// BothPasses is a [WallClock] whose times count twice if they occur twice. Its Next needs a time in Location.
+// robfig/cron's own schedule is no substitute: it can miss times if the clocks change at midnight or by half an hour.
+type BothPasses WallClock
+
+// Next implements [Schedule].
+func (b BothPasses) Next(t time.Time) time.Time {
+	first, offset := WallClock(b).Next(t), offsetAt(t.Add(24*time.Hour), t.Location())
+	second := b.Times.Next(t.Add(offset).UTC()).Add(-offset).In(t.Location())
+	if second.Before(first) && offsetAt(second, t.Location()) == offset {
+		return second
+	}
+	return first
+}
+
 // firstReading returns the first time at which the clocks in location show reading or have passed it.
 // time.Date does not guarantee which side of a change it selects.
 func firstReading(reading time.Time, location *time.Location) time.Time {
