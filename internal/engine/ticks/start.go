@@ -74,7 +74,7 @@ func (s Start) Repeats(latest string, completed History) (bool, error) {
 	ours := time.Unix(other.From, 0).In(s.From.Location())
 	if _, offset := ours.Zone(); overlaps && offset != other.Offset {
 		theirs := ours.In(time.FixedZone("", other.Offset))
-		return true, fmt.Errorf("%w: tick %q in UTC%s overlaps tick %q, which has completed in UTC%s; use the same time zone on all machines, or start the schedule with CRON_TZ=UTC",
+		return true, fmt.Errorf("%w: tick %q in UTC%s overlaps tick %q, which has completed in UTC%s; use the same time zone on all machines",
 			ErrOtherZone, s.Tick, ours.Format("-07:00"), other.Tick, theirs.Format("-07:00"))
 	}
 	return s.straddles(other), nil
