@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/period"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
@@ -38,7 +39,7 @@ func Advice(err error) string {
 		return quarantineAdvice(op.Votes)
 	case code == exit.Outage:
 		return "run quorum status to see the cause and remedy for each store"
-	case errors.Is(err, lockvalue.ErrVolatile): // it names the remedies
+	case errors.Is(err, lockvalue.ErrVolatile), errors.Is(err, period.ErrOffSchedule): // they name the remedies
 	case op != nil && op.Op == "once" && errors.Is(err, quorum.ErrUnsupported):
 		return "use stores that support lock values, or replace --once with --try -E 0 --min-hold 30s, choosing a duration longer than the clock skew"
 	case errors.Is(err, quorum.ErrHeld):
