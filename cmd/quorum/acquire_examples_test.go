@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 )
 
@@ -54,7 +54,7 @@ func TestExampleScriptsReportHowTheyEnded(t *testing.T) {
 func TestKilledExampleScriptsStopRenewing(t *testing.T) {
 	forEachExample(t, func(t *testing.T, set string, begin func(string) *running) {
 		file := filepath.Join(t.TempDir(), "handle")
-		begin(`echo "$lock" >` + layout.Quote(file) + `; kill -KILL $$`).expect(exit.Signal + int(syscall.SIGKILL))
+		begin(`echo "$lock" >` + shell.Quote(file) + `; kill -KILL $$`).expect(exit.Signal + int(syscall.SIGKILL))
 		handle := outputFile(file).String()
 		awaitExit(t, holderOf(t, set, "deploy"))
 		run(t, set, "status", "deploy").expect(exit.Held) // a step may still be running

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 )
@@ -60,7 +60,7 @@ func TestLossKillsAProcessWhoseMainThreadHasExited(t *testing.T) {
 		t.Fatal(err)
 	}
 	set, file := stores(t), filepath.Join(t.TempDir(), "pid")
-	script := fmt.Sprintf("%s %s & echo $! >%s; echo started; wait", layout.Quote(program), exitMainThread, file)
+	script := fmt.Sprintf("%s %s & echo $! >%s; echo started; wait", shell.Quote(program), exitMainThread, file)
 	r, jobExited := beginWatched(t, set, script, shortLeases...)
 	pid := pids(t, file, 1)[0]
 	eventually(t, time.Minute, "the main thread to exit", func() bool { return !alive(pid) })

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/test/soak"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 )
@@ -177,10 +177,10 @@ func newCell(t *testing.T) *cell {
 // start runs a command line under a lock, and waits for its first worker.
 func (c *cell) start(lock, line string, e ending) {
 	c.write("job", "echo $PPID $$ >command\nexec "+line)
-	c.write("start", fmt.Sprintf("cd %s; ulimit -c 0; echo $$ >locker\nexec env %s %s sh job 2>errors", layout.Quote(c.dir), e.setting, lock))
+	c.write("start", fmt.Sprintf("cd %s; ulimit -c 0; echo $$ >locker\nexec env %s %s sh job 2>errors", shell.Quote(c.dir), e.setting, lock))
 	if e.terminal {
 		c.shell = startShell(c.t, c.set)
-		c.shell.send("sh " + layout.Quote(c.path("start")) + "\n")
+		c.shell.send("sh " + shell.Quote(c.path("start")) + "\n")
 	} else {
 		cmd := testserver.Command(c.t, "sh", c.path("start"))
 		cmd.Env, cmd.SysProcAttr = environment(c.set), &syscall.SysProcAttr{Setsid: true}
@@ -202,7 +202,7 @@ func (c *cell) start(lock, line string, e ending) {
 
 // contend starts a second holder, which writes to the witness file.
 func (c *cell) contend(lock string) *running {
-	line := fmt.Sprintf("cd %s; exec %s sh -c 'echo contender >>witness'", layout.Quote(c.dir), lock)
+	line := fmt.Sprintf("cd %s; exec %s sh -c 'echo contender >>witness'", shell.Quote(c.dir), lock)
 	return start(c.t, testserver.Command(c.t, "sh", "-c", line), environment(c.set))
 }
 
@@ -235,7 +235,7 @@ func (c *cell) play(lock string, command jobCommand, e ending) bool {
 }
 
 // quorumLock is the start of a command line that runs a program under the lock.
-func quorumLock() string { return layout.Quote(binary) + " run --ttl " + shortTTL.String() + " key --" }
+func quorumLock() string { return shell.Quote(binary) + " run --ttl " + shortTTL.String() + " key --" }
 
 // The integration suite runs a corner of this matrix. make soak runs all of it, also under flock.
 func TestWorkNeverOverlapsWithTheNextHolder(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// subcommandFirst skips flags before it knows the subcommand.
+// SubcommandFirst skips flags before it knows the subcommand.
 func TestSubcommandsAgreeOnWhichFlagsTakeAValue(t *testing.T) {
 	root := NewRoot()
 	for _, sub := range root.Commands() {
@@ -28,7 +28,7 @@ func TestHelpFits80Columns(t *testing.T) {
 		if strings.HasPrefix(commands[0].CommandPath(), "quorum completion") { // the text is cobra's
 			continue
 		}
-		if wide := regexp.MustCompile(`.{81,}`).FindString(commands[0].Long + "\n" + commands[0].Example); wide != "" {
+		if wide := regexp.MustCompile(`.{81,}`).FindString(commands[0].Long + "\n" + commands[0].UsageString()); wide != "" {
 			t.Errorf("%s: %q", commands[0].CommandPath(), wide)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
@@ -19,7 +19,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 		return UnknownSubcommand(cmd, cmd.Flags().Arg(0))
 	}
 	if words := cmd.Flags().Args(); cmd.Name() == "run" && len(words) > 1 { // the flag follows the key and a command
-		return exit.Usagef("%v; put -- before the command: quorum run %s -- %s ...", err, layout.Quote(words[0]), layout.Quote(words[1:]...))
+		return exit.Usagef("%v; put -- before the command: quorum run %s -- %s ...", err, shell.Quote(words[0]), shell.Quote(words[1:]...))
 	}
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		name := cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()) // pflag reads -json as short flags

@@ -14,7 +14,6 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/failure"
-	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -70,9 +69,6 @@ func WriteJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
-// Quote formats words for a command that the user may paste.
-func Quote(words ...string) string { return shell.Quote(words...) }
-
 // BackgroundWriter writes to a file from a dedicated goroutine, so that a full pipe or a terminal
 // suspended with Ctrl-S blocks neither the lock nor the child process.
 type BackgroundWriter struct {
@@ -117,7 +113,7 @@ func (w *BackgroundWriter) Write(text []byte) (int, error) {
 // Fd returns the file descriptor, so that callers can detect a terminal.
 func (w *BackgroundWriter) Fd() uintptr { return w.file.Fd() }
 
-// Flush waits up to flushLimit for pending writes.
+// Flush waits up to FlushLimit for pending writes.
 func (w *BackgroundWriter) Flush() {
 	written := make(chan struct{})
 	select {

@@ -31,8 +31,8 @@ func Advice(err error) string {
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised.next
 	}
-	op := (*quorum.OpError)(nil)
-	hasVotes := errors.As(err, &op) && len(op.Votes) > 0
+	op, ok := errors.AsType[*quorum.OpError](err)
+	hasVotes := ok && len(op.Votes) > 0
 	switch code := exit.Code(err); {
 	case code == exit.Outage && hasVotes && quarantineAdvice(op.Votes) != "":
 		return quarantineAdvice(op.Votes)
@@ -169,8 +169,7 @@ func mayAllBeQuarantined(votes []quorum.Vote) bool {
 
 // PrintError prints an error and the suggested next step on one line.
 func PrintError(stderr io.Writer, err error) {
-	exitErr := (*exit.Error)(nil)
-	if err == nil || (errors.As(err, &exitErr) && exitErr.Err == nil) {
+	if exitErr, ok := errors.AsType[*exit.Error](err); err == nil || (ok && exitErr.Err == nil) {
 		return
 	}
 	if next := Advice(err); next != "" {

@@ -126,8 +126,8 @@ func (e *displayError) Unwrap() error { return e.error }
 // library's message, it includes causes from earlier attempts. Other errors and nil are returned
 // unchanged.
 func (s *storeErrors) WithCauses(err error) error {
-	op := (*quorum.OpError)(nil)
-	if !errors.As(err, &op) || len(op.Votes) == 0 {
+	op, ok := errors.AsType[*quorum.OpError](err)
+	if !ok || len(op.Votes) == 0 {
 		return err
 	}
 	prefix := fmt.Sprintf("cannot lock %q", op.Key)
@@ -188,8 +188,8 @@ func holderText(op *quorum.OpError) string {
 	text, maxCount := "held by another client", 0
 	count := map[string]int{}
 	for _, v := range op.Votes {
-		rejection := (*quorum.RefusedError)(nil)
-		if !errors.As(v.Err, &rejection) || rejection.Outcome != quorum.OutcomeContended || rejection.Label == "" {
+		rejection, ok := errors.AsType[*quorum.RefusedError](v.Err)
+		if !ok || rejection.Outcome != quorum.OutcomeContended || rejection.Label == "" {
 			continue
 		}
 		count[rejection.Label]++

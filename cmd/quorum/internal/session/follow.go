@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/storeset"
 	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/settings/livesets"
@@ -37,7 +37,6 @@ type FileWatcher struct {
 	flags   Flags
 	session *Session
 	job     TTLUser // nil unless a job runs under the lease
-	opened  map[*quorum.Locker]*StoreSet
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
@@ -51,14 +50,13 @@ type TTLUser interface {
 	ApplyMaxTTL(time.Duration)       // is called before the lease can become shorter
 }
 
-// WatchFiles starts a fileWatcher. The caller must stop it before it closes the session. job may be nil.
+// WatchFiles starts a FileWatcher. The caller must stop it before it closes the session. job may be nil.
 func (s *Session) WatchFiles(ctx context.Context, flags *Flags, job TTLUser) *FileWatcher {
 	w := &FileWatcher{flags: *flags, session: s, job: job}
 	w.Latest.Store(&knownSets{s.Set, s.NewSet})
-	w.keepKnownSets()
 	ctx, w.cancel = context.WithCancel(ctx)
 	if flags.Rereadable() && flags.NewSet.Rereadable() {
-		w.running.Go(func() { w.run(ctx) }) // ends when stop is called
+		w.running.Go(func() { w.run(ctx) }) // ends when Stop is called
 	}
 	return w
 }
@@ -119,14 +117,18 @@ func (w *FileWatcher) warn(err error) {
 func (w *FileWatcher) apply(ctx context.Context, c configuredSets) error {
 	ctx, cancel := context.WithTimeout(calllimit.With(ctx, w.session.CallLimit), Scaled(editLimit, w.session.CallLimit))
 	defer cancel()
-	defer w.keepKnownSets()
-	u, err := w.session.sets.Prepare(ctx, c.current, c.next, func() (*livesets.Set, error) { return w.open(ctx, c) })
+	var added *StoreSet
+	u, err := w.session.sets.Prepare(ctx, c.current, c.next, func() (_ *livesets.Set, err error) {
+		added, err = w.open(ctx, c)
+		return added.Live(), err
+	})
 	if err != nil {
 		return err
 	}
-	latest := &knownSets{Set: w.withCredentials(u.Current, c.current)}
+	known := []*StoreSet{w.Latest.Load().Set, w.Latest.Load().NewSet, added}
+	latest := &knownSets{Set: withCredentials(known, u.Current, c.current)}
 	if u.Next != nil {
-		latest.NewSet = w.withCredentials(u.Next, c.next)
+		latest.NewSet = withCredentials(known, u.Next, c.next)
 		if w.job != nil {
 			w.job.ApplyMaxTTL(u.Next.MaxTTL)
 		}
@@ -136,18 +138,9 @@ func (w *FileWatcher) apply(ctx context.Context, c configuredSets) error {
 	return nil
 }
 
-// keepKnownSets reduces opened to the latest sets. Each retry of a rejected edit would otherwise add one.
-func (w *FileWatcher) keepKnownSets() {
-	sets := w.Latest.Load()
-	w.opened = map[*quorum.Locker]*StoreSet{sets.Set.Locker: sets.Set}
-	if sets.NewSet != nil {
-		w.opened[sets.NewSet.Locker] = sets.NewSet
-	}
-}
-
-// withCredentials returns an open set with the DSNs that a child process must inherit after an edit.
-func (w *FileWatcher) withCredentials(live *livesets.Set, edited *livesets.Spec) *StoreSet {
-	set := *w.opened[live.Locker]
+// withCredentials returns the known set that live stands for, with the DSNs that a child process must inherit after an edit.
+func withCredentials(known []*StoreSet, live *livesets.Set, edited *livesets.Spec) *StoreSet {
+	set := *known[slices.IndexFunc(known, func(s *StoreSet) bool { return s != nil && s.Locker == live.Locker })]
 	found := *set.Set
 	found.DSNs = live.Rotated(edited.Stores)
 	set.Set = &found
@@ -155,7 +148,7 @@ func (w *FileWatcher) withCredentials(live *livesets.Set, edited *livesets.Spec)
 }
 
 // open opens the new set.
-func (w *FileWatcher) open(ctx context.Context, c configuredSets) (*livesets.Set, error) {
+func (w *FileWatcher) open(ctx context.Context, c configuredSets) (*StoreSet, error) {
 	if w.job != nil {
 		if err := w.job.CheckMaxTTL(c.next.MaxTTL); err != nil {
 			return nil, err
@@ -165,11 +158,10 @@ func (w *FileWatcher) open(ctx context.Context, c configuredSets) (*livesets.Set
 	if err != nil {
 		return nil, err
 	}
-	if live := set.Live(); !live.Equal(c.next) {
+	if !set.Live().Equal(c.next) {
 		return nil, errors.Join(fmt.Errorf("%s changed while it was being read", set.From), set.Locker.Close(ctx))
 	}
-	w.opened[set.Locker] = set
-	return set.Live(), nil
+	return set, nil
 }
 
 // configuredSets is the content of the configuration files.

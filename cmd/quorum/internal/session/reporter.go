@@ -27,7 +27,7 @@ type Reporter struct {
 	Silent  bool              // suppresses messages about contention
 	Waits   bool              // the subcommand waits for stores that cannot vote yet
 	Slots   int               // the size of the semaphore that the subcommand acquires, or 0
-	waiting chan quorum.Event // the latest event about waiting, for reportWaiting
+	waiting chan quorum.Event // the latest event about waiting, for ReportWaiting
 	printed sync.Map          // messages already printed, to suppress duplicates
 	// ManyKeys means that the subcommand can lock any number of keys, so printed must not grow with them.
 	ManyKeys bool
@@ -206,8 +206,8 @@ func (r *Reporter) reportClose(err error) {
 	}
 	named := false
 	for _, err := range joined.Unwrap() {
-		op := (*quorum.OpError)(nil)
-		if !errors.As(err, &op) {
+		op, ok := errors.AsType[*quorum.OpError](err)
+		if !ok {
 			continue
 		}
 		for _, v := range op.Votes {

@@ -25,10 +25,10 @@ const (
 	scanNoticeInterval = 5 * time.Second
 )
 
-// ScanTimeoutAdvice is the remedy for a listing that exceeds scanTimeout.
+// ScanTimeoutAdvice is the remedy for a listing that exceeds ScanTimeout.
 const ScanTimeoutAdvice = "keep the locks apart from unrelated keys (on Redis, in a separate database), or increase --call-limit, which extends this timeout"
 
-// ListQuickly lists the locks that can be found within countTimeout.
+// ListQuickly lists the locks that can be found within CountTimeout.
 func (s *Session) ListQuickly(ctx context.Context) (*view.Scan, error) {
 	ctx, cancel := context.WithTimeout(ctx, Scaled(CountTimeout, s.CallLimit))
 	defer cancel()

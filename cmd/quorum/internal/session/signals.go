@@ -10,7 +10,7 @@ import (
 // TerminationSignals cancel the wait for a lock.
 var TerminationSignals = []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
 
-// CatchSignals catches terminationSignals and others. It is called before a lock is acquired, so that
+// CatchSignals catches TerminationSignals and others. It is called before a lock is acquired, so that
 // these signals cannot terminate quorum while it holds one. Signals ignored at startup, as under
 // nohup or & in a script, remain ignored here and in the child process.
 func CatchSignals(others ...os.Signal) <-chan os.Signal {
@@ -26,7 +26,7 @@ func CatchSignals(others ...os.Signal) <-chan os.Signal {
 	return caught
 }
 
-// pendingTermination returns the first pending signal that is in terminationSignals, or nil.
+// pendingTermination returns the first pending signal that is in TerminationSignals, or nil.
 func pendingTermination(signals <-chan os.Signal) os.Signal {
 	for {
 		select {

@@ -22,7 +22,7 @@ const (
 	maxRestartPollInterval = 2 * time.Second
 )
 
-// reportLastingDegradation is like reportDegraded, but stays silent about a store that may merely be
+// reportLastingDegradation is like ReportDegraded, but stays silent about a store that may merely be
 // restarting, because cron mails any output. It reports such a store only if it is still unavailable
 // after restartAllowance. It gives up when running is canceled, so it never delays the exit.
 func reportLastingDegradation(running context.Context, s *session.Session, stores []quorum.StoreStatus) {

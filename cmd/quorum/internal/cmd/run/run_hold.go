@@ -60,7 +60,7 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 	result := r.holdWhileRunning(ctx, s, watcher, key, environ, holder, signals)
 	s.CloseLimit += r.minHold // Close keeps the lock until then
 	closed := make(chan struct{})
-	go func() { // ends shortly after s.closeLimit at the latest
+	go func() { // ends shortly after s.CloseLimit at the latest
 		defer close(closed)
 		watcher.Stop()
 		s.Shutdown(ctx)
@@ -155,7 +155,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session.Session, wat
 	switch {
 	case r.quiet:
 	case session.OnTerminal():
-		s.Background.Go(func() { s.ReportDegraded(r.surveyStores(inspecting, s, key)) }) // ends when the store calls return or time out; close waits for it
+		s.Background.Go(func() { s.ReportDegraded(r.surveyStores(inspecting, s, key)) }) // ends when the store calls return or time out; Shutdown waits for it
 	default:
 		s.Background.Go(func() { reportLastingDegradation(running, s, r.surveyStores(inspecting, s, key)) }) // likewise, once this function has returned
 	}

@@ -82,7 +82,7 @@ func (w *eventWriter) send(e Event, err error) {
 	}
 }
 
-// close waits up to flushLimit for the queued events to be written. No call of send may follow.
+// Shutdown waits up to FlushLimit for the queued events to be written. No call of send may follow.
 func (w *eventWriter) close() {
 	close(w.pending)
 	select {

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/session"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -92,7 +93,7 @@ func force(ctx context.Context, stores *session.Flags, key string, f forceFlags,
 			return s.ExplainUnknownHolder(ctx, key)
 		case !namesEveryOwner(f.tokens, votes):
 			return &exit.Error{Code: exit.Held, Err: fmt.Errorf("%s was not released, because it has a holder that --token does not name; "+
-				"it is now held by %s; run quorum force %s to see the tokens", name, holders, layout.Quote(key))}
+				"it is now held by %s; run quorum force %s to see the tokens", name, holders, shell.Quote(key))}
 		}
 	}
 	held, err := s.AwaitLock(ctx, signals, func(ctx context.Context) (session.Lock, error) {
@@ -115,7 +116,7 @@ func force(ctx context.Context, stores *session.Flags, key string, f forceFlags,
 // slotAdvice explains how to free a slot of the semaphore name.
 func slotAdvice(key string) string {
 	return fmt.Sprintf("%s has slots, which must be released individually; run quorum status %s to see their holders, "+
-		"and then specify a slot, as in quorum force %s", view.Printable(key), layout.Quote(key), layout.Quote(session.SlotLockKey(key, 1)))
+		"and then specify a slot, as in quorum force %s", view.Printable(key), shell.Quote(key), shell.Quote(session.SlotLockKey(key, 1)))
 }
 
 func wasAcquired(lock *quorum.Status) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/session"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/shell"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
 )
 
@@ -26,7 +27,7 @@ func showGroup(ctx context.Context, s *session.Session, w io.Writer, status *quo
 	case len(group) == 0:
 		return nil
 	case !isMembersKey:
-		return layout.PrintLines(w, "a partition group has this name: see quorum status "+layout.Quote(name+view.MembersSuffix))
+		return layout.PrintLines(w, "a partition group has this name: see quorum status "+shell.Quote(name+view.MembersSuffix))
 	}
 	// Only the partitions' locks have the members' own labels. A member that the listing misses is shown by its host.
 	list, err := s.ListQuickly(ctx)
