@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
+	"github.com/quorumlock/quorum/cmd/quorum/internal/period"
 	"github.com/quorumlock/quorum/internal/engine/display"
 	"github.com/quorumlock/quorum/internal/engine/lockvalue"
 )
@@ -31,14 +32,14 @@ func Advice(err error) string {
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised.next
 	}
-	op := (*quorum.OpError)(nil)
-	hasVotes := errors.As(err, &op) && len(op.Votes) > 0
+	op, ok := errors.AsType[*quorum.OpError](err)
+	hasVotes := ok && len(op.Votes) > 0
 	switch code := exit.Code(err); {
 	case code == exit.Outage && hasVotes && quarantineAdvice(op.Votes) != "":
 		return quarantineAdvice(op.Votes)
 	case code == exit.Outage:
 		return "run quorum status to see the cause and remedy for each store"
-	case errors.Is(err, lockvalue.ErrVolatile): // it names the remedies
+	case errors.Is(err, lockvalue.ErrVolatile), errors.Is(err, period.ErrOffSchedule): // they name the remedies
 	case op != nil && op.Op == "once" && errors.Is(err, quorum.ErrUnsupported):
 		return "use stores that support lock values, or replace --once with --try -E 0 --min-hold 30s, choosing a duration longer than the clock skew"
 	case errors.Is(err, quorum.ErrHeld):
@@ -169,8 +170,7 @@ func mayAllBeQuarantined(votes []quorum.Vote) bool {
 
 // PrintError prints an error and the suggested next step on one line.
 func PrintError(stderr io.Writer, err error) {
-	exitErr := (*exit.Error)(nil)
-	if err == nil || (errors.As(err, &exitErr) && exitErr.Err == nil) {
+	if exitErr, ok := errors.AsType[*exit.Error](err); err == nil || (ok && exitErr.Err == nil) {
 		return
 	}
 	if next := Advice(err); next != "" {

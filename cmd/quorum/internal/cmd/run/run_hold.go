@@ -60,7 +60,7 @@ func (r *runFlags) hold(ctx context.Context, key string, stderr io.Writer) error
 	result := r.holdWhileRunning(ctx, s, watcher, key, environ, holder, signals)
 	s.CloseLimit += r.minHold // Close keeps the lock until then
 	closed := make(chan struct{})
-	go func() { // ends shortly after s.closeLimit at the latest
+	go func() { // ends shortly after s.CloseLimit at the latest
 		defer close(closed)
 		watcher.Stop()
 		s.Shutdown(ctx)
@@ -110,10 +110,10 @@ func (r *runFlags) open(ctx context.Context, stderr io.Writer) (*session.Session
 // expectsConflict reports whether the flags ask for silence when another process holds the lock.
 func (r *runFlags) expectsConflict() bool { return r.quiet || (r.conflictCode == 0 && r.waitLimited) }
 
-// shouldReportMissedTick reports whether a conflict must be reported because nobody else runs the
-// tick of --once or has completed it. It may query the stores.
+// shouldReportMissedTick reports whether a conflict must be reported because the start is late, or nobody
+// else runs the tick of --once or has completed it. It may query the stores.
 func (r *runFlags) shouldReportMissedTick(ctx context.Context, s *session.Session, key string) bool {
-	return r.once != "" && !r.expectsConflict() && !handledElsewhere(ctx, s, key, r.once)
+	return r.once != "" && !r.expectsConflict() && (r.late != nil || !handledElsewhere(ctx, s, key, r.once))
 }
 
 func (r *runFlags) holdWhileRunning(ctx context.Context, s *session.Session, watcher *session.FileWatcher, key string, environ []string, holder *job.Holder, signals <-chan os.Signal) error {
@@ -130,6 +130,8 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session.Session, wat
 		}
 	}()
 	switch {
+	case errors.Is(err, errTickCompleted) && r.late != nil:
+		return &exit.Error{Code: exit.Mismatch, Err: fmt.Errorf("job %q has already completed tick %s, but %w; --again runs the job anyway", key, r.once, r.late)}
 	case errors.Is(err, errTickCompleted):
 		if session.OnTerminal() && !r.quiet {
 			layout.Message(s.Reporter.Stderr, "job %q has already completed tick %s; use --again to rerun it", key, r.once)
@@ -155,7 +157,7 @@ func (r *runFlags) holdWhileRunning(ctx context.Context, s *session.Session, wat
 	switch {
 	case r.quiet:
 	case session.OnTerminal():
-		s.Background.Go(func() { s.ReportDegraded(r.surveyStores(inspecting, s, key)) }) // ends when the store calls return or time out; close waits for it
+		s.Background.Go(func() { s.ReportDegraded(r.surveyStores(inspecting, s, key)) }) // ends when the store calls return or time out; Shutdown waits for it
 	default:
 		s.Background.Go(func() { reportLastingDegradation(running, s, r.surveyStores(inspecting, s, key)) }) // likewise, once this function has returned
 	}
