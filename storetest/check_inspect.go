@@ -10,13 +10,7 @@ import (
 
 // inspect returns the state of the key, or skips the check if the store is not an Inspector.
 func (c *checker) inspect(mods ...mod) quorum.State {
-	i, ok := quorum.As[quorum.Inspector](c.store)
-	if !ok {
-		c.skip("the store does not implement Inspector")
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	s, err := i.Inspect(ctx, c.request(quorum.Owner{}, mods...))
+	s, err := c.need[quorum.Inspector]().Inspect(c.context(), c.request(quorum.Owner{}, mods...))
 	if err != nil {
 		c.fatalf("Inspect = %v", err)
 	}
@@ -105,16 +99,10 @@ var inspectChecks = []check{
 
 // list returns the keys from all pages, or skips the check if the store is not a Lister.
 func (c *checker) list() (names []string) {
-	l, ok := quorum.As[quorum.Lister](c.store)
-	if !ok {
-		c.skip("the store does not implement Lister")
-	}
-	ctx, cancel := c.context()
-	defer cancel()
 	from := map[string]bool{}
 	for next := ""; !from[next]; {
 		from[next] = true
-		page, err := l.List(ctx, quorum.Request{Limit: callTimeout / 2}, next)
+		page, err := c.need[quorum.Lister]().List(c.context(), quorum.Request{Limit: callTimeout / 2}, next)
 		if err != nil {
 			c.fatalf("List(%q) = %v", next, err)
 		}

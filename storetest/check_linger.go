@@ -67,14 +67,12 @@ func (c *checker) lingerThroughRelease() bool {
 	return early
 }
 
-var lingerChecks = []check{
+var lingerChecks = requiring((*checker).needLingers, []check{
 	{"linger/a release ends the delay with a grant", "a handover would take longer than without Linger", func(c *checker) {
-		c.needLingers()
 		c.watch() // a store may drop a waiter that is not subscribed
 		c.atLeastOnce("the request was rejected before the release, or waited for all of Linger", c.lingerThroughRelease)
 	}},
 	{"linger/without a turn the request is rejected as usual", "a waiter would hang, overtake another or lose its place", func(c *checker) {
-		c.needLingers()
 		c.watch()
 		holder, first, second := owner(), owner(), owner()
 		c.acquire(holder)
@@ -86,7 +84,6 @@ var lingerChecks = []check{
 		c.acquire(first, c.take(1))
 	}},
 	{"linger/an owner that has its turn does not wait", "a free lock would stay unused", func(c *checker) {
-		c.needLingers()
 		c.watch()
 		c.atLeastOnce("the request waited for all of Linger", func() bool {
 			waiter := owner()
@@ -98,4 +95,4 @@ var lingerChecks = []check{
 			return early
 		})
 	}},
-}
+})

@@ -1,7 +1,6 @@
 package storetest
 
 import (
-	"errors"
 	"time"
 
 	"github.com/quorumlock/quorum"
@@ -241,24 +240,18 @@ var releaseChecks = []check{
 		c.free()
 	}},
 	{"release/of a free key returns ErrNotHeld", "a client could not tell that it had lost the lock", func(c *checker) {
-		if err := c.tryRelease(owner()); !errors.Is(err, quorum.ErrNotHeld) {
-			c.failf("Release of a free key = %v, want ErrNotHeld", err)
-		}
+		c.releasesNothing("Release of a free key", owner())
 	}},
 	{"release/duplicate returns ErrNotHeld", "a duplicated release would be indistinguishable from a failure", func(c *checker) {
 		a := owner()
 		c.acquire(a)
 		c.release(a)
-		if err := c.tryRelease(a); !errors.Is(err, quorum.ErrNotHeld) {
-			c.failf("the second Release = %v, want ErrNotHeld", err)
-		}
+		c.releasesNothing("the second Release", a)
 	}},
 	{"release/by another owner has no effect", "any client could release another owner's lock", func(c *checker) {
 		a := owner()
 		c.acquire(a)
-		if err := c.tryRelease(at(owner(), 9)); !errors.Is(err, quorum.ErrNotHeld) {
-			c.failf("Release by another owner = %v, want ErrNotHeld", err)
-		}
+		c.releasesNothing("Release by another owner", at(owner(), 9))
 		c.contended(owner())
 		c.extend(a)
 	}},
@@ -272,9 +265,7 @@ var releaseChecks = []check{
 		a := owner()
 		c.acquire(a, withTTL(c.short))
 		c.awaitExpiry()
-		if err := c.tryRelease(a); !errors.Is(err, quorum.ErrNotHeld) {
-			c.failf("Release of an expired vote = %v, want ErrNotHeld", err)
-		}
+		c.releasesNothing("Release of an expired vote", a)
 	}},
 	{"release/after expiry keeps the next holder", "a delayed release would free another owner's lock", func(c *checker) {
 		a, b := owner(), owner()
@@ -290,9 +281,7 @@ var releaseChecks = []check{
 		c.acquire(a)
 		c.release(a)
 		c.acquire(b)
-		if err := c.tryRelease(a); !errors.Is(err, quorum.ErrNotHeld) {
-			c.failf("the second Release = %v, want ErrNotHeld", err)
-		}
+		c.releasesNothing("the second Release", a)
 		c.extend(b)
 		c.contended(owner())
 	}},

@@ -9,20 +9,10 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-func (c *checker) needMembership() quorum.Membership {
-	m, ok := quorum.As[quorum.Membership](c.store)
-	if !ok {
-		c.skip("the store does not implement Membership")
-	}
-	return m
-}
-
 // serves checks that the store serves exactly these sets.
-func (c *checker) serves(m quorum.Membership, want ...quorum.Fingerprint) {
-	ctx, cancel := c.context()
-	defer cancel()
+func (c *checker) serves(want ...quorum.Fingerprint) {
 	// Use another set's fingerprint, because the client that changes membership may belong to neither set.
-	got, err := m.Serves(ctx, c.request(quorum.Owner{}, set(c.set+99)))
+	got, err := c.need[quorum.Membership]().Serves(c.context(), c.request(quorum.Owner{}, set(c.set+99)))
 	if err != nil {
 		c.fatalf("Serves = %v", err)
 	}
@@ -35,14 +25,12 @@ func (c *checker) serves(m quorum.Membership, want ...quorum.Fingerprint) {
 
 type sets = []quorum.Fingerprint
 
-func (c *checker) tryServe(m quorum.Membership, from, to sets) error {
-	ctx, cancel := c.context()
-	defer cancel()
-	return m.Serve(ctx, c.request(quorum.Owner{}), from, to)
+func (c *checker) tryServe(from, to sets) error {
+	return c.need[quorum.Membership]().Serve(c.context(), c.request(quorum.Owner{}), from, to)
 }
 
-func (c *checker) serve(m quorum.Membership, from, to sets) {
-	if err := c.tryServe(m, from, to); err != nil {
+func (c *checker) serve(from, to sets) {
+	if err := c.tryServe(from, to); err != nil {
 		c.fatalf("Serve(%v, %v) = %v", from, to, err)
 	}
 }
@@ -56,27 +44,21 @@ func (c *checker) expectMismatch(f quorum.Fingerprint) {
 
 var membershipChecks = []check{
 	{"membership/a new store belongs to no set", "a new store would be indistinguishable from one in use", func(c *checker) {
-		c.needMembership()
-		fresh := c.f.New(c.t)
-		m, _ := quorum.As[quorum.Membership](fresh)
-		c.serves(m)
-		c.store = fresh
+		c.store = c.f.New(c.t)
+		c.serves()
 		c.prepare()
-		c.serves(m, c.set)
+		c.serves(c.set)
 	}},
 	{"membership/a new store can be assigned a set", "a new store could not be added to a set", func(c *checker) {
-		c.needMembership()
 		c.store = c.f.New(c.t)
-		m := c.needMembership()
-		c.serve(m, nil, sets{c.set})
-		c.serves(m, c.set)
+		c.serve(nil, sets{c.set})
+		c.serves(c.set)
 		c.prepare()
 		c.expectMismatch(c.set + 1)
 	}},
 	{"membership/clients of both sets exclude each other", "two owners would hold the same lock during a membership change", func(c *checker) {
-		m := c.needMembership()
-		c.serve(m, sets{c.set}, sets{c.set, c.set + 1})
-		c.serves(m, c.set, c.set+1)
+		c.serve(sets{c.set}, sets{c.set, c.set + 1})
+		c.serves(c.set, c.set+1)
 		a, b := owner(), owner()
 		token := c.acquire(a).Token
 		c.contended(b, set(c.set+1))
@@ -86,11 +68,10 @@ var membershipChecks = []check{
 		c.expectMismatch(c.set + 2)
 	}},
 	{"membership/the former set is a mismatch", "clients of the old and new sets would not exclude each other", func(c *checker) {
-		m := c.needMembership()
 		a := owner()
 		c.acquire(a)
-		c.serve(m, sets{c.set}, sets{c.set + 1})
-		c.serves(m, c.set+1)
+		c.serve(sets{c.set}, sets{c.set + 1})
+		c.serves(c.set + 1)
 		c.expectMismatch(c.set)
 		if _, err := c.tryExtend(a); !errors.Is(err, quorum.ErrMismatch) {
 			c.failf("Extend by a client of the former set = %v, want ErrMismatch", err)
@@ -100,69 +81,62 @@ var membershipChecks = []check{
 		c.acquire(owner(), set(c.set+1))
 	}},
 	{"membership/votes and tokens survive a change", "a membership change would release every lock", func(c *checker) {
-		m := c.needMembership()
 		a := owner()
 		token := c.acquire(a).Token
-		c.serve(m, sets{c.set}, sets{c.set + 1})
+		c.serve(sets{c.set}, sets{c.set + 1})
 		c.equal("the vote's token", c.extend(a, set(c.set+1)).Token, token)
 		c.release(a, set(c.set+1))
 		c.above("the next token", c.acquire(owner(), set(c.set+1)).Token, token)
 	}},
 	{"membership/a change from another set is rejected", "a change that is meant for other stores would be applied", func(c *checker) {
-		m := c.needMembership()
 		for _, from := range []sets{nil, {c.set + 1}, {c.set, c.set + 1}, {c.set + 1, c.set + 2}} {
-			if err := c.tryServe(m, from, sets{c.set + 3}); !errors.Is(err, quorum.ErrMismatch) {
+			if err := c.tryServe(from, sets{c.set + 3}); !errors.Is(err, quorum.ErrMismatch) {
 				c.failf("Serve(%v, %v) on a member of %v = %v, want ErrMismatch", from, c.set+3, c.set, err)
 			}
 		}
-		c.serves(m, c.set)
-		c.serve(m, sets{c.set}, sets{c.set, c.set + 1})
+		c.serves(c.set)
+		c.serve(sets{c.set}, sets{c.set, c.set + 1})
 		for _, from := range []sets{nil, {c.set}, {c.set + 1}} {
-			if err := c.tryServe(m, from, sets{c.set + 3}); !errors.Is(err, quorum.ErrMismatch) {
+			if err := c.tryServe(from, sets{c.set + 3}); !errors.Is(err, quorum.ErrMismatch) {
 				c.failf("Serve(%v, %v) on a member of two sets = %v, want ErrMismatch", from, c.set+3, err)
 			}
 		}
-		c.serves(m, c.set, c.set+1)
+		c.serves(c.set, c.set+1)
 	}},
 	{"membership/a change is idempotent", "a change could not be retried after a crash", func(c *checker) {
-		m := c.needMembership()
-		c.serve(m, sets{c.set}, sets{c.set})
-		c.serve(m, sets{c.set}, sets{c.set, c.set + 1})
-		c.serve(m, sets{c.set}, sets{c.set + 1, c.set}) // the order does not matter
-		c.serves(m, c.set, c.set+1)
-		c.serve(m, sets{c.set + 1, c.set}, sets{c.set + 1})
-		c.serve(m, sets{c.set + 7}, sets{c.set + 1})
-		c.serves(m, c.set+1)
+		c.serve(sets{c.set}, sets{c.set})
+		c.serve(sets{c.set}, sets{c.set, c.set + 1})
+		c.serve(sets{c.set}, sets{c.set + 1, c.set}) // the order does not matter
+		c.serves(c.set, c.set+1)
+		c.serve(sets{c.set + 1, c.set}, sets{c.set + 1})
+		c.serve(sets{c.set + 7}, sets{c.set + 1})
+		c.serves(c.set + 1)
 	}},
 	{"membership/a store belongs to one or two sets", "a store would accept sets that do not exclude each other", func(c *checker) {
-		m := c.needMembership()
 		for _, to := range []sets{nil, {c.set, c.set + 1, c.set + 2}} {
-			err := c.tryServe(m, sets{c.set}, to)
+			err := c.tryServe(sets{c.set}, to)
 			c.fails("Serve of "+[]string{"no set", "", "", "three sets"}[len(to)], err)
 			if errors.Is(err, quorum.ErrMismatch) {
 				c.failf("Serve(%v) = %v, want an error other than ErrMismatch", to, err)
 			}
 		}
-		c.serves(m, c.set)
+		c.serves(c.set)
 	}},
 	{"membership/a quarantine survives a change", "a store that lost its data would vote after a membership change", func(c *checker) {
-		m := c.needMembership()
-		h := c.needHighWater()
-		q := c.startQuarantine(h)
-		c.serve(m, sets{c.set}, sets{c.set, c.set + 1})
+		q := c.startQuarantine()
+		c.serve(sets{c.set}, sets{c.set, c.set + 1})
 		c.quarantined(owner())
 		c.quarantined(owner(), set(c.set+1))
-		if again := c.step(h).Quarantine; again != q {
+		if again := c.step().Quarantine; again != q {
 			c.failf("the quarantine ID changed from %q to %q", q, again)
 		}
 	}},
 	{"membership/expired call has no effect", "a change would be applied after its caller gave up", func(c *checker) {
-		m := c.needMembership()
 		ctx, cancel := context.WithDeadline(context.Background(), time.Unix(1, 0))
 		defer cancel()
-		if err := m.Serve(ctx, c.request(quorum.Owner{}), sets{c.set}, sets{c.set + 1}); err == nil {
+		if err := c.need[quorum.Membership]().Serve(ctx, c.request(quorum.Owner{}), sets{c.set}, sets{c.set + 1}); err == nil {
 			c.failf("Serve with an expired context = nil, want an error")
 		}
-		c.serves(m, c.set)
+		c.serves(c.set)
 	}},
 }

@@ -47,11 +47,7 @@ const mixedRequests = 2
 
 // acquireAll lets new owners request the key, and returns those whose votes were granted and stored.
 func (m *mixer) acquireAll(wanted quorum.Mode) (holders []response) {
-	for _, a := range m.mix(func(int) response {
-		o := owner()
-		g, err := m.tryAcquire(o, mode(wanted))
-		return response{o, g, err}
-	}) {
+	for _, a := range m.mix(func(int) response { return m.contend(mode(wanted)) }) {
 		switch {
 		case a.err == nil:
 			holders = append(holders, a)
@@ -140,7 +136,7 @@ func (m *mixer) mix(request func(i int) response) []response {
 		}
 	}
 	if m.values != nil {
-		m.witness.wantSwap(m.witness.needValues(), "", "", put)
+		m.witness.wantSwap("", "", put)
 		m.value = put
 	}
 	return responses[:mixedRequests]
@@ -154,9 +150,7 @@ func (m *mixer) read(n int, values ...string) error {
 	if m.inspector == nil {
 		return nil
 	}
-	ctx, cancel := m.context()
-	defer cancel()
-	if _, err := m.inspector.Inspect(ctx, m.request(quorum.Owner{})); err != nil {
+	if _, err := m.inspector.Inspect(m.context(), m.request(quorum.Owner{})); err != nil {
 		return fmt.Errorf("Inspect = %w", err)
 	}
 	return nil
@@ -164,11 +158,9 @@ func (m *mixer) read(n int, values ...string) error {
 
 // swapExpecting is like wantSwap, but may be called from any goroutine.
 func (m *mixer) swapExpecting(old, put string, want ...string) error {
-	ctx, cancel := m.context()
-	defer cancel()
 	r := m.request(quorum.Owner{})
 	r.Keep = time.Hour
-	now, _, err := m.values.SwapValue(ctx, r, old, put)
+	now, _, err := m.values.SwapValue(m.context(), r, old, put)
 	if err != nil || !slices.Contains(want, now) {
 		return fmt.Errorf("SwapValue(%q, %q) = %q, %v; want one of %q", old, put, now, err, want)
 	}

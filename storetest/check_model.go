@@ -77,10 +77,8 @@ func newDifferential(c *checker, shares, ends bool) *differential {
 	for _, k := range []string{c.key + " 0", c.key + " 1"} {
 		o := owner()
 		actual := c.acquire(o, key(k))
-		ctx, cancel := c.context()
-		expected, err := w.model.Acquire(ctx, c.request(o, key(k)))
-		_ = w.model.Release(ctx, c.request(o, key(k)))
-		cancel()
+		expected, err := w.model.Acquire(c.context(), c.request(o, key(k)))
+		_ = w.model.Release(c.context(), c.request(o, key(k)))
 		if err != nil {
 			c.fatalf("the model returned %v", err)
 		}
@@ -113,12 +111,12 @@ func (w *differential) one() {
 	k := w.keys[w.rand.IntN(len(w.keys))]
 	who, try := w.who(k)
 	r := w.request(at(w.owners[who], try), key(k))
-	verb := "Acquire"
+	verb := quorum.VerbAcquire
 	switch w.rand.IntN(8) {
 	case 0, 1:
-		verb = "Extend"
+		verb = quorum.VerbExtend
 	case 2:
-		verb = "Release"
+		verb = quorum.VerbRelease
 		// A store may keep tombstones for any time beyond MaxTTL.
 		r.Entomb = !w.ends && w.rand.IntN(4) == 0
 	default:
@@ -135,25 +133,25 @@ func (w *differential) one() {
 		// matter. A later attempt never requests less time than an earlier one has left, because
 		// stores may handle that in either of two ways.
 		r.TTL = 25 * time.Second
-		if verb == "Extend" && w.rand.IntN(2) == 0 {
+		if verb == quorum.VerbExtend && w.rand.IntN(2) == 0 {
 			r.TTL -= time.Duration(1+w.rand.IntN(2)) * 10 * time.Second
 		}
 	}
-	if w.waits && verb == "Acquire" && r.Kind == quorum.KindNew {
+	if w.waits && verb == quorum.VerbAcquire && r.Kind == quorum.KindNew {
 		w.queued([...]quorum.WaitKind{quorum.WaitNone, quorum.WaitTake, quorum.WaitQueue}[w.rand.IntN(3)], int64(1+w.rand.IntN(6)))(&r)
 	}
 	w.note("%s of%s by owner %d/%d, %s, %s, floor %d, TTL %v, entomb %v, wait %s, ticket %d",
-		verb, strings.TrimPrefix(r.Key, w.key), who, r.Owner.Attempt, r.Kind, r.Mode, r.Floor, r.TTL, r.Entomb, r.Wait, r.Ticket)
+		Verb(verb), strings.TrimPrefix(r.Key, w.key), who, r.Owner.Attempt, r.Kind, r.Mode, r.Floor, r.TTL, r.Entomb, r.Wait, r.Ticket)
 	expected := w.ask(w.model, verb, r)
 	if r.Floor != 0 {
 		r.Floor += w.offset[r.Key]
 	}
 	actual := w.ask(w.store, verb, r)
 	w.compare(r, actual, expected)
-	if byHolder := verb == "Extend" || r.Kind == quorum.KindRepair || r.Kind == quorum.KindConvert; byHolder {
+	if byHolder := verb == quorum.VerbExtend || r.Kind == quorum.KindRepair || r.Kind == quorum.KindConvert; byHolder {
 		w.compareEvidence(r, actual.err, expected.err)
 	}
-	if expected.err == nil && verb != "Release" {
+	if expected.err == nil && verb != quorum.VerbRelease {
 		w.latest[k], w.tries[k] = who, try
 	}
 }
@@ -190,11 +188,8 @@ func (w *differential) kind(r *quorum.Request) {
 	}
 }
 
-func (w *differential) ask(s quorum.Store, verb string, r quorum.Request) (a response) {
-	ctx, cancel := w.context()
-	defer cancel()
-	v := map[string]quorum.Verb{"Acquire": quorum.VerbAcquire, "Extend": quorum.VerbExtend, "Release": quorum.VerbRelease}[verb]
-	a.grant, a.err = w.checker.ask(ctx, s, v, r)
+func (w *differential) ask(s quorum.Store, v quorum.Verb, r quorum.Request) (a response) {
+	a.grant, a.err = w.checker.ask(s, v, r)
 	return a
 }
 
@@ -265,9 +260,7 @@ func (w *differential) compareHolders() {
 	}
 	k := w.keys[w.rand.IntN(len(w.keys))]
 	texts := func(i quorum.Inspector, offset int64) []string {
-		ctx, cancel := w.context()
-		defer cancel()
-		s, err := i.Inspect(ctx, w.request(quorum.Owner{}, key(k)))
+		s, err := i.Inspect(w.context(), w.request(quorum.Owner{}, key(k)))
 		if err != nil {
 			w.differ("Inspect = %v", err)
 		}

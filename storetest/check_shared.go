@@ -2,7 +2,7 @@ package storetest
 
 import "github.com/quorumlock/quorum"
 
-var sharedChecks = []check{
+var unsharedChecks = []check{
 	{"shared/is granted exclusively without Limits.Shares", "a reader would assume that other readers can join it", func(c *checker) {
 		if c.store.Limits().Shares {
 			c.skip("Limits.Shares is true")
@@ -12,8 +12,10 @@ var sharedChecks = []check{
 		}
 		c.contended(owner(), shared)
 	}},
+}
+
+var sharedChecks = requiring((*checker).needShares, []check{
 	{"shared/readers hold the key concurrently", "readers would block each other", func(c *checker) {
-		c.needShares()
 		for want := 1; want <= 3; want++ {
 			g := c.acquire(owner(), shared)
 			if g.Mode != quorum.ModeShared || g.Readers != want {
@@ -22,7 +24,6 @@ var sharedChecks = []check{
 		}
 	}},
 	{"shared/readers exclude a writer", "a writer would run concurrently with readers", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		c.acquire(a, shared)
 		c.acquire(b, shared)
@@ -33,14 +34,12 @@ var sharedChecks = []check{
 		c.acquire(owner())
 	}},
 	{"shared/a writer excludes readers", "a reader would run concurrently with a writer", func(c *checker) {
-		c.needShares()
 		a := owner()
 		c.acquire(a)
 		c.contended(owner(), shared)
 		c.extend(a)
 	}},
 	{"shared/reader's token exceeds the previous writer's", "a reader's token would not show which writes it has seen", func(c *checker) {
-		c.needShares()
 		w := owner()
 		g := c.acquire(w)
 		c.release(w)
@@ -49,14 +48,12 @@ var sharedChecks = []check{
 		c.equal("the second reader's token", c.acquire(owner(), shared).Token, first)
 	}},
 	{"shared/writer's token exceeds the previous readers'", "a writer would reuse a reader's token", func(c *checker) {
-		c.needShares()
 		r := owner()
 		read := c.acquire(r, shared).Token
 		c.release(r)
 		c.above("the writer's token", c.acquire(owner()).Token, read)
 	}},
 	{"shared/raising a reader's token raises the counter", "a reader's confirmed token could be issued to a writer", func(c *checker) {
-		c.needShares()
 		r := owner()
 		read := c.acquire(r, shared).Token
 		c.equal("the raised token", c.extend(r, shared, floor(read+40)).Token, read+40)
@@ -64,14 +61,12 @@ var sharedChecks = []check{
 		c.above("the writer's token", c.acquire(owner()).Token, read+40)
 	}},
 	{"shared/acquire honors the floor", "the votes of one read lease would have different tokens", func(c *checker) {
-		c.needShares()
 		r := owner()
 		read := c.acquire(r, shared).Token
 		c.equal("the second reader's token", c.acquire(owner(), shared, floor(read+40)).Token, read+40)
 		c.equal("the first reader's token", c.extend(r, shared).Token, read)
 	}},
 	{"shared/readers expire independently", "a reader with a short TTL would expire the other readers' votes", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		c.acquire(a, shared)
 		c.acquire(b, shared, withTTL(c.short))
@@ -83,7 +78,6 @@ var sharedChecks = []check{
 		c.free()
 	}},
 	{"shared/release keeps the other readers", "one reader would release the votes of all others", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		c.acquire(a, shared)
 		c.acquire(b, shared)
@@ -93,7 +87,6 @@ var sharedChecks = []check{
 		c.contended(owner())
 	}},
 	{"shared/several readers can be repaired", "readers could not regain their votes on a store that was unavailable", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		token := c.acquire(owner(), key(c.key+" first")).Token + 3
 		c.equal("the first reader's token", c.acquire(a, shared, repairing(token)).Token, token)
@@ -103,7 +96,6 @@ var sharedChecks = []check{
 		c.extend(b, shared)
 	}},
 	{"shared/a retry counts as one reader", "a retry would count twice and block its own promotion", func(c *checker) {
-		c.needShares()
 		a := owner()
 		c.acquire(at(a, 1), shared)
 		if g := c.acquire(at(a, 2), shared); g.Readers != 1 {
@@ -114,7 +106,6 @@ var sharedChecks = []check{
 		c.free()
 	}},
 	{"shared/extend reports the number of readers", "a reader could not see that others would block its promotion", func(c *checker) {
-		c.needShares()
 		a := owner()
 		c.acquire(a, shared)
 		c.acquire(owner(), shared)
@@ -122,11 +113,10 @@ var sharedChecks = []check{
 			c.failf("Extend returned %s with %d readers, want shared with 2", g.Mode, g.Readers)
 		}
 	}},
-}
+})
 
-var convertChecks = []check{
+var convertChecks = requiring((*checker).needShares, []check{
 	{"convert/promotes the only reader", "a reader would have to release the lock before it could write", func(c *checker) {
-		c.needShares()
 		a := owner()
 		read := c.acquire(at(a, 1), shared).Token
 		g := c.acquire(at(a, 2), converting(quorum.ModeExclusive))
@@ -139,7 +129,6 @@ var convertChecks = []check{
 		c.extend(at(a, 2))
 	}},
 	{"convert/rejects a promotion while another reader holds the key", "a writer would run concurrently with readers", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		read := c.acquire(at(a, 1), shared).Token
 		c.acquire(b, shared)
@@ -151,12 +140,10 @@ var convertChecks = []check{
 		c.extend(b, shared)
 	}},
 	{"convert/rejects a promotion without a vote", "an owner whose vote had expired would become the writer", func(c *checker) {
-		c.needShares()
 		c.denied(at(owner(), 2), converting(quorum.ModeExclusive))
 		c.free()
 	}},
 	{"convert/demotion admits readers atomically", "a writer would have to release the lock before it could read", func(c *checker) {
-		c.needShares()
 		a, b := owner(), owner()
 		write := c.acquire(at(a, 1)).Token
 		g := c.acquire(at(a, 2), converting(quorum.ModeShared), floor(write))
@@ -169,14 +156,12 @@ var convertChecks = []check{
 		c.extend(at(a, 2), shared)
 	}},
 	{"convert/demotion keeps the token if the floor is lower", "a demotion would change the lease's token", func(c *checker) {
-		c.needShares()
 		c.needLeaf()
 		a := owner()
 		write := c.acquire(at(a, 1)).Token
 		c.equal("the reader's token", c.acquire(at(a, 2), converting(quorum.ModeShared)).Token, write)
 	}},
 	{"convert/demotion honors the floor", "the votes of a demoted lease would have different tokens", func(c *checker) {
-		c.needShares()
 		a := owner()
 		write := c.acquire(at(a, 1)).Token
 		c.equal("the reader's token", c.acquire(at(a, 2), converting(quorum.ModeShared), floor(write+9)).Token, write+9)
@@ -184,7 +169,6 @@ var convertChecks = []check{
 		c.above("the next writer's token", c.acquire(owner()).Token, write+9)
 	}},
 	{"convert/rejects a delayed request in the old mode", "a duplicated request would turn a reader into a writer", func(c *checker) {
-		c.needShares()
 		a := owner()
 		write := c.acquire(at(a, 1)).Token
 		c.acquire(at(a, 2), converting(quorum.ModeShared), floor(write))
@@ -192,7 +176,6 @@ var convertChecks = []check{
 		c.acquire(owner(), shared)
 	}},
 	{"convert/converted vote expires", "the promoted vote of a crashed writer would remain forever", func(c *checker) {
-		c.needShares()
 		a := owner()
 		c.acquire(at(a, 1), shared, withTTL(c.short))
 		c.acquire(at(a, 2), converting(quorum.ModeExclusive), withTTL(c.short))
@@ -200,7 +183,7 @@ var convertChecks = []check{
 		c.notHeld(at(a, 2))
 		c.free()
 	}},
-}
+})
 
 var forceChecks = []check{
 	{"force/replaces the holder", "an operator could not free a stuck lock", func(c *checker) {

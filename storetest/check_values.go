@@ -10,21 +10,11 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-func (c *checker) needValues() quorum.ValueStore {
-	v, ok := quorum.As[quorum.ValueStore](c.store)
-	if !ok {
-		c.skip("the store does not implement ValueStore")
-	}
-	return v
-}
-
 // swap replaces the value old with put, and returns the store's response.
-func (c *checker) swap(v quorum.ValueStore, old, put string, mods ...mod) (now string, complete bool) {
-	ctx, cancel := c.context()
-	defer cancel()
+func (c *checker) swap(old, put string, mods ...mod) (now string, complete bool) {
 	r := c.request(quorum.Owner{}, mods...)
 	r.Keep = cmp.Or(r.Keep, time.Hour)
-	now, complete, err := v.SwapValue(ctx, r, old, put)
+	now, complete, err := c.need[quorum.ValueStore]().SwapValue(c.context(), r, old, put)
 	if err != nil {
 		c.fatalf("SwapValue(%q, %q) = %v", old, put, err)
 	}
@@ -32,8 +22,8 @@ func (c *checker) swap(v quorum.ValueStore, old, put string, mods ...mod) (now s
 }
 
 // wantSwap checks the stored value after a swap.
-func (c *checker) wantSwap(v quorum.ValueStore, old, put, want string, mods ...mod) {
-	if now, _ := c.swap(v, old, put, mods...); now != want {
+func (c *checker) wantSwap(old, put, want string, mods ...mod) {
+	if now, _ := c.swap(old, put, mods...); now != want {
 		c.failf("after SwapValue(%q, %q) the store has %q, want %q", old, put, now, want)
 	}
 }
@@ -46,9 +36,7 @@ func (c *checker) raceSwaps(clients []quorum.ValueStore, old, prefix string) str
 	results := make([]string, c.concurrency())
 	var winners []string
 	for i, a := range c.concurrently(func(i int) (a response) {
-		ctx, cancel := c.context()
-		defer cancel()
-		results[i], _, a.err = clients[i%len(clients)].SwapValue(ctx, r, old, put(i))
+		results[i], _, a.err = clients[i%len(clients)].SwapValue(c.context(), r, old, put(i))
 		return a
 	}) {
 		if a.err != nil {
@@ -66,26 +54,25 @@ func (c *checker) raceSwaps(clients []quorum.ValueStore, old, prefix string) str
 			c.fatalf("the losing SwapValue(%q, %q) = %q, want the winner's value %q", old, put(i), now, winners[0])
 		}
 	}
-	c.wantSwap(clients[0], "", "", winners[0])
+	c.wantSwap("", "", winners[0])
 	return winners[0]
 }
 
 var valueChecks = []check{
 	{"values/swap requires the current value", "a stale holder could overwrite the value of a later one", func(c *checker) {
-		v := c.needValues()
-		c.wantSwap(v, "", "", "")
-		c.wantSwap(v, "", "a 1", "a 1")
-		c.wantSwap(v, "", "b 2", "a 1")
-		c.wantSwap(v, "a 1", "b 2\nand é", "b 2\nand é")
-		c.wantSwap(v, "a 1", "a 1", "b 2\nand é")
+		c.wantSwap("", "", "")
+		c.wantSwap("", "a 1", "a 1")
+		c.wantSwap("", "b 2", "a 1")
+		c.wantSwap("a 1", "b 2\nand é", "b 2\nand é")
+		c.wantSwap("a 1", "a 1", "b 2\nand é")
 		long := strings.Repeat("x", quorum.MaxValue+100)
-		c.wantSwap(v, "b 2\nand é", long, long)
+		c.wantSwap("b 2\nand é", long, long)
 	}},
 	{"values/exactly one concurrent swap wins", "a stale holder could overwrite the value of a later one", func(c *checker) {
-		clients := []quorum.ValueStore{c.needValues()}
-		c.wantSwap(clients[0], "", "", "")
+		clients := []quorum.ValueStore{c.need[quorum.ValueStore]()}
+		c.wantSwap("", "", "")
 		if c.f.Second != nil {
-			clients = append(clients, c.second().needValues())
+			clients = append(clients, c.second().need[quorum.ValueStore]())
 		}
 		value := "" // the first round creates the value, and the others replace it
 		for round := range 4 {
@@ -93,31 +80,27 @@ var valueChecks = []check{
 		}
 	}},
 	{"values/outlive the vote", "the next holder would not see the previous holder's value", func(c *checker) {
-		v, a := c.needValues(), owner()
+		a := owner()
 		c.acquire(a)
-		c.wantSwap(v, "", "done", "done")
+		c.wantSwap("", "done", "done")
 		c.release(a)
 		c.acquire(owner())
-		c.wantSwap(v, "", "", "done")
-		c.wantSwap(v, "", "", "", key(c.key+" other"))
+		c.wantSwap("", "", "done")
+		c.wantSwap("", "", "", key(c.key+" other"))
 	}},
 	{"values/can be kept for a century", "values and completed jobs would be rejected or lost", func(c *checker) {
-		v := c.needValues()
-		c.wantSwap(v, "", "done", "done", func(r *quorum.Request) { r.Keep = 100 * 365 * 24 * time.Hour })
-		c.wantSwap(v, "", "x", "x", key(c.key+" other")) // a write may remove expired values
-		c.wantSwap(v, "", "", "done")
+		c.wantSwap("", "done", "done", func(r *quorum.Request) { r.Keep = 100 * 365 * 24 * time.Hour })
+		c.wantSwap("", "x", "x", key(c.key+" other")) // a write may remove expired values
+		c.wantSwap("", "", "done")
 	}},
 	{"values/list includes all keys", "a store that lost its data would not recover all values", func(c *checker) {
-		v := c.needValues()
 		want := []string{c.key, c.key + " é", c.key + "/2"}
 		for _, name := range want {
-			c.wantSwap(v, "", "x", "x", key(name))
+			c.wantSwap("", "x", "x", key(name))
 		}
-		ctx, cancel := c.context()
-		defer cancel()
 		var got []string
 		for from, more := "", true; more; more = from != "" {
-			page, err := v.ListValues(ctx, c.request(quorum.Owner{}), from)
+			page, err := c.need[quorum.ValueStore]().ListValues(c.context(), c.request(quorum.Owner{}), from)
 			if err != nil {
 				c.fatalf("ListValues(%q) = %v", from, err)
 			}
@@ -130,25 +113,22 @@ var valueChecks = []check{
 		}
 	}},
 	{"recovery/values are incomplete until they are restored", "a completed job would run again", func(c *checker) {
-		v, h := c.needValues(), c.needHighWater()
 		c.acquire(owner())
-		c.swap(v, "", "x")
-		c.startQuarantine(h)
-		if _, complete := c.swap(v, "", ""); complete {
+		c.swap("", "x")
+		c.startQuarantine()
+		if _, complete := c.swap("", ""); complete {
 			c.failf("SwapValue reports complete values during a quarantine")
 		}
-		c.raise(h, quorum.Raise{Quarantine: c.wait(h).Quarantine, Alone: true})
-		if _, complete := c.swap(v, "", ""); complete {
+		c.raise(quorum.Raise{Quarantine: c.wait().Quarantine, Alone: true})
+		if _, complete := c.swap("", ""); complete {
 			c.failf("SwapValue reports complete values before CompleteValues")
 		}
-		ctx, cancel := c.context()
-		defer cancel()
-		for _, base := range []int64{c.step(h).Base - 1, c.step(h).Base} {
-			if err := v.CompleteValues(ctx, c.request(quorum.Owner{}), base); err != nil {
+		for _, base := range []int64{c.step().Base - 1, c.step().Base} {
+			if err := c.need[quorum.ValueStore]().CompleteValues(c.context(), c.request(quorum.Owner{}), base); err != nil {
 				c.fatalf("CompleteValues(%d) = %v", base, err)
 			}
-			if _, complete := c.swap(v, "", ""); complete != (base == c.step(h).Base) {
-				c.failf("after CompleteValues(%d) with the base %d, complete = %v", base, c.step(h).Base, complete)
+			if _, complete := c.swap("", ""); complete != (base == c.step().Base) {
+				c.failf("after CompleteValues(%d) with the base %d, complete = %v", base, c.step().Base, complete)
 			}
 		}
 	}},

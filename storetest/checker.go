@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -69,9 +70,9 @@ func newChecker(t *testing.T, f Factory, name string, short time.Duration, r *re
 // prepare prepares the store. It ends the initial quarantine, enrolls the store in the set, and
 // detects whether it is a nested set.
 func (c *checker) prepare() {
-	if h, ok := quorum.As[quorum.HighWater](c.store); ok {
-		if q := c.step(h).Quarantine; q != "" {
-			c.raise(h, quorum.Raise{Quarantine: q, Fresh: true})
+	if _, ok := quorum.As[quorum.HighWater](c.store); ok {
+		if q := c.step().Quarantine; q != "" {
+			c.raise(quorum.Raise{Quarantine: q, Fresh: true})
 		}
 	}
 	o, first := owner(), key("storetest")
@@ -122,6 +123,13 @@ func (c *checker) granted(verb string, o quorum.Owner, g quorum.Grant, err error
 func (c *checker) release(o quorum.Owner, mods ...mod) {
 	if err := c.tryRelease(o, mods...); err != nil {
 		c.fatalf("Release by attempt %d = %v, want nil because it holds the key", o.Attempt, err)
+	}
+}
+
+// releasesNothing checks that a Release, which what describes, finds no vote of the owner.
+func (c *checker) releasesNothing(what string, o quorum.Owner) {
+	if err := c.tryRelease(o); !errors.Is(err, quorum.ErrNotHeld) {
+		c.failf("%s = %v, want ErrNotHeld", what, err)
 	}
 }
 
@@ -223,6 +231,15 @@ func (c *checker) skip(reason string) {
 	panic(stop{})
 }
 
+// need returns the store's optional interface I, or skips the check if the store lacks it.
+func (c *checker) need[I any]() I {
+	i, ok := quorum.As[I](c.store)
+	if !ok {
+		c.skip("the store does not implement " + reflect.TypeFor[I]().Name())
+	}
+	return i
+}
+
 // needLeaf skips the check for nested sets, whose responses may differ.
 func (c *checker) needLeaf() {
 	if c.composite {
@@ -262,35 +279,34 @@ func (c *checker) hides(o quorum.Owner, values ...any) {
 	}
 }
 
-func (c *checker) context() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.Background(), callTimeout)
+// context returns the context for one call.
+func (c *checker) context() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	c.t.Cleanup(cancel)
+	return ctx
 }
 
 // tryAcquire, tryExtend and tryRelease make a call without checking the response.
 func (c *checker) tryAcquire(o quorum.Owner, mods ...mod) (quorum.Grant, error) {
-	ctx, cancel := c.context()
-	defer cancel()
-	return c.ask(ctx, c.store, quorum.VerbAcquire, c.request(o, mods...))
+	return c.ask(c.store, quorum.VerbAcquire, c.request(o, mods...))
 }
 
 func (c *checker) tryExtend(o quorum.Owner, mods ...mod) (quorum.Grant, error) {
-	ctx, cancel := c.context()
-	defer cancel()
 	r := c.request(o, mods...)
 	r.Floor = c.tokens[held{r.Key, o}]
 	all(mods...)(&r) // again, so that they can change the floor
-	return c.ask(ctx, c.store, quorum.VerbExtend, r)
+	return c.ask(c.store, quorum.VerbExtend, r)
 }
 
 func (c *checker) tryRelease(o quorum.Owner, mods ...mod) error {
-	ctx, cancel := c.context()
-	defer cancel()
-	_, err := c.ask(ctx, c.store, quorum.VerbRelease, c.request(o, mods...))
+	_, err := c.ask(c.store, quorum.VerbRelease, c.request(o, mods...))
 	return err
 }
 
 // ask makes a call. Every second call to an asynchronous store uses Begin.
-func (c *checker) ask(ctx context.Context, s quorum.Store, v quorum.Verb, r quorum.Request) (quorum.Grant, error) {
+func (c *checker) ask(s quorum.Store, v quorum.Verb, r quorum.Request) (quorum.Grant, error) {
+	ctx, cancel := context.WithCancel(c.context())
+	defer cancel() // a vote must outlive the context of its request
 	defer c.noteCall()
 	if async, ok := s.(quorum.Async); ok {
 		if c.asyncCalls.Add(1)%2 == 1 {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -135,18 +136,25 @@ type check struct {
 	run  func(c *checker)
 }
 
+// requiring makes each check of a group call need first, which skips it if the store lacks a feature.
+func requiring(need func(*checker), group []check) []check {
+	for i, original := range group {
+		group[i].run = func(c *checker) {
+			need(c)
+			original.run(c)
+		}
+	}
+	return group
+}
+
 // checks lists the whole suite, in the order of the contract.
 func checks() []check {
-	var all []check
-	for _, group := range [][]check{
+	return slices.Concat(
 		acquireChecks, attemptChecks, extendChecks, releaseChecks, tokenChecks, repairChecks,
-		sharedChecks, convertChecks, forceChecks, expiryChecks, keyChecks, requestChecks,
+		unsharedChecks, sharedChecks, convertChecks, forceChecks, expiryChecks, keyChecks, requestChecks,
 		concurrentChecks, mixedChecks, inspectChecks, listChecks, valueChecks, quarantineChecks, recoveryChecks, membershipChecks, clientChecks, modelChecks,
 		queueChecks, watchChecks, lingerChecks, queueModelChecks, ceilingChecks,
-	} {
-		all = append(all, group...)
-	}
-	return all
+	)
 }
 
 // result collects the failures of a check. They are not reported directly, so that the suite's own
