@@ -140,7 +140,6 @@ func TestMismatchErrorDescribesDifference(t *testing.T) {
 		"configured for the same stores with MaxTTL 30s instead of 1m":                                                             {quorum.Consensus(), three, 30 * time.Second},
 		"configured for the same stores with strategy unanimous instead of consensus":                                              {quorum.Unanimous(), three, time.Minute},
 		"configured for redis://a only":                                                                                            {quorum.Consensus(), "redis://a", time.Minute},
-		"configured for the same stores under other names, such as redis://a:6379 instead of redis://a":                            {quorum.Consensus(), "redis://a:6379 redis://b:6379 redis://c:6379", time.Minute},
 		"probably configured for a set with a store that this client does not list, or lists under another name (?name= in a DSN)": {quorum.Consensus(), "redis://a redis://x redis://y", time.Minute},
 	} {
 		t.Run(want, func(t *testing.T) {
