@@ -37,7 +37,6 @@ type Action struct {
 	Client  int
 	Verb    string
 	Request Request
-	TTL     time.Duration // for the extends action
 }
 
 //go:embed testdata/*.txt
@@ -94,15 +93,11 @@ func (a *Action) do(c *Client, held **Lease) {
 		r := a.Request
 		r.Order = c.sim.cfg.Order
 		*held = c.Acquire(r, nil)
-	case a.Verb == "closes":
-		c.Close(nil)
 	case l == nil:
 	case a.Verb == "releases":
 		l.Release()
 	case a.Verb == "cancels":
 		l.Cancel()
-	case a.Verb == "extends":
-		l.Extend(1, a.TTL)
 	case a.Verb == "promotes":
 		l.Promote(2)
 	case a.Verb == "demotes":

@@ -103,9 +103,9 @@ func (p *parser) action(a Action, w []string) error {
 	switch a.Verb {
 	case "tries":
 		a.Request.Wait = 0
-	case "acquires", "releases", "writes", "cancels", "closes", "extends", "promotes", "demotes":
+	case "acquires", "releases", "writes", "cancels", "promotes", "demotes":
 	default:
-		return fmt.Errorf("unknown action %q; use acquires, tries, extends, promotes, demotes, writes, cancels, releases or closes", a.Verb)
+		return fmt.Errorf("unknown action %q; use acquires, tries, promotes, demotes, writes, cancels or releases", a.Verb)
 	}
 	for len(w) > 0 {
 		n, err := a.parseModifier(w)
@@ -143,7 +143,6 @@ func (a *Action) parseModifier(w []string) (int, error) {
 		}
 	case "for":
 		a.Request.TTL, err = time.ParseDuration(value())
-		a.TTL = a.Request.TTL
 	case "waiting":
 		a.Request.Wait, err = time.ParseDuration(value())
 	default:
