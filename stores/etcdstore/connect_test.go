@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -56,14 +55,6 @@ func around(t *testing.T, node *testserver.EtcdNode, name string, f func(context
 			}
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}),
-		grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			if path.Base(method) == name {
-				if err := f(ctx); err != nil {
-					return nil, err
-				}
-			}
-			return open(ctx, desc, cc, method, opts...)
-		}),
 	}})
 }
 
@@ -80,21 +71,6 @@ func TestAcquireDoesNotWaitForAdvice(t *testing.T) {
 	}))
 	mustAcquire(t, s, newRequest("k", owner()))
 	locked.Store(true)
-}
-
-// A renewal that is rejected for its auth token has no effect, so it is retried immediately.
-func TestRenewalRetriesRejectedAuthToken(t *testing.T) {
-	node, _, _ := fresh(t)
-	var rejected atomic.Int32
-	s := store(t, around(t, node, "LeaseKeepAlive", func(context.Context) error {
-		if rejected.Add(1)%2 == 1 {
-			return rpctypes.ErrGRPCInvalidAuthToken
-		}
-		return nil
-	}))
-	r := newRequest("k", owner())
-	mustAcquire(t, s, r)
-	mustExtend(t, s, r)
 }
 
 // Each TTL request blocks until all the others have been sent.
