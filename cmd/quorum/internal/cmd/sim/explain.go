@@ -84,13 +84,6 @@ func listModes(w io.Writer) error {
 	return t.Flush()
 }
 
-func unknownScenario(name string) error {
-	if strings.ContainsAny(name, "./") { // no built-in scenario has such a name
-		return exit.Usagef("unknown scenario %q; to render a scenario file, use quorum sim explain --file %s", name, shell.Quote(name))
-	}
-	return exit.Usagef("unknown scenario %q; use one of %s, or --file for a scenario file", name, strings.Join(scenario.Modes(), ", "))
-}
-
 func (x *explain) run(args []string, given func(flag string) bool, stdout io.Writer) error {
 	x.seeded = given("seed")
 	hasScenario := len(args) == 1 || x.file != ""
@@ -126,7 +119,7 @@ func (x *explain) runRandom(given func(flag string) bool, stdout io.Writer) erro
 // builtIn returns the file of a built-in scenario, or nil if it has none and the flags need none.
 func (x *explain) builtIn(name string) ([]byte, error) {
 	if !slices.Contains(scenario.Modes(), name) {
-		return nil, unknownScenario(name)
+		return nil, exit.Usagef("unknown scenario %q; use --file for a scenario file, or one of %s", name, strings.Join(scenario.Modes(), ", "))
 	}
 	text := scenario.Source(name)
 	needsFile := x.source || x.against != "" || x.seeded

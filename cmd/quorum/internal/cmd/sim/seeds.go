@@ -10,8 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/term"
-
+	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/internal/sim"
 )
 
@@ -107,10 +106,8 @@ type progress struct {
 const logEvery = time.Minute
 
 func newProgress(out io.Writer, n int) *progress {
-	p := &progress{out: out, n: n, began: time.Now(), shown: time.Now()}
-	f, ok := out.(interface{ Fd() uintptr })
-	p.terminal = ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb"
-	return p
+	terminal := layout.IsTerminal(out) && os.Getenv("TERM") != "dumb"
+	return &progress{out: out, terminal: terminal, n: n, began: time.Now(), shown: time.Now()}
 }
 
 func (p *progress) step(runs, failed int) {

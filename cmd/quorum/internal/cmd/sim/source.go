@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,7 +20,6 @@ import (
 type source interface {
 	config(seed uint64, trace bool) sim.Config
 	run(seed uint64, cfg sim.Config) *sim.Report // cfg may have fewer faults than config returned
-	replay(seed uint64) string                   // the command that reproduces a seed
 	flags(seed uint64) string                    // the flags that select the run of a seed
 }
 
@@ -29,6 +27,9 @@ type source interface {
 func runSeed(w source, seed uint64, trace bool) *sim.Report {
 	return w.run(seed, w.config(seed, trace))
 }
+
+// replayCommand returns the command that reproduces a seed.
+func replayCommand(w source, seed uint64) string { return "quorum sim " + w.flags(seed) + " --trace" }
 
 // fileSource simulates a scenario file. The seed determines what the file leaves unspecified: the
 // order of simultaneous events, message latencies and the workload's actions.
@@ -62,10 +63,6 @@ func readFile(path string) (*fileSource, error) {
 func (w *fileSource) config(_ uint64, trace bool) sim.Config { return w.file.Config(trace) }
 
 func (w *fileSource) run(seed uint64, cfg sim.Config) *sim.Report { return w.file.Run(seed, cfg) }
-
-func (w *fileSource) replay(seed uint64) string {
-	return "quorum sim " + w.flags(seed) + " --trace"
-}
 
 func (w *fileSource) flags(seed uint64) string {
 	return fmt.Sprintf("--file %s --seed %d", shell.Quote(w.path), seed)
@@ -145,18 +142,12 @@ func (w *randomSource) run(seed uint64, cfg sim.Config) *sim.Report {
 	return r
 }
 
-func (w *randomSource) replay(seed uint64) string {
-	return fmt.Sprintf("quorum sim --seed %d --trace%s", seed, w.fixed())
-}
-
-func (w *randomSource) flags(seed uint64) string { return fmt.Sprintf("--seed %d%s", seed, w.fixed()) }
-
-// fixed returns the flags that differ from their defaults, each with a leading space.
-func (w *randomSource) fixed() string {
-	b := strings.Builder{}
+// flags omits those that have their defaults.
+func (w *randomSource) flags(seed uint64) string {
+	flags := fmt.Sprintf("--seed %d", seed)
 	add := func(flag, value, defaultValue string) {
 		if value != defaultValue {
-			b.WriteString(" --" + flag + " " + shell.Quote(value))
+			flags += " --" + flag + " " + shell.Quote(value)
 		}
 	}
 	add("stores", strconv.Itoa(w.stores), "0")
@@ -166,5 +157,5 @@ func (w *randomSource) fixed() string {
 	add("drift", w.drift, "1%")
 	add("clients", strconv.Itoa(w.clients), "0")
 	add("duration", w.duration.String(), "0s")
-	return b.String()
+	return flags
 }

@@ -24,8 +24,8 @@ func TestSimFlagsOverrideRandomParameters(t *testing.T) {
 			t.Fatalf("seed %d: %+v", seed, c)
 		}
 	}
-	want := "quorum sim --seed 5 --trace --stores 4 --strategy unanimous --ttl 3s --order first-then-rest --drift 2% --clients 3 --duration 9s"
-	if got := w.replay(5); got != want {
+	want := "quorum sim --seed 5 --stores 4 --strategy unanimous --ttl 3s --order first-then-rest --drift 2% --clients 3 --duration 9s --trace"
+	if got := replayCommand(w, 5); got != want {
 		t.Errorf("replay command:\n%s\nwant:\n%s", got, want)
 	}
 }
@@ -63,7 +63,7 @@ func TestSimReportsViolations(t *testing.T) {
 func TestReplayCommandQuotesThePath(t *testing.T) {
 	t.Parallel()
 	w := fileSource{path: "my files/a.yaml"}
-	if got, want := w.replay(5), "quorum sim --file 'my files/a.yaml' --seed 5 --trace"; got != want {
+	if got, want := replayCommand(w, 5), "quorum sim --file 'my files/a.yaml' --seed 5 --trace"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -113,7 +113,7 @@ func writeViolations(out io.Writer, failed []*sim.Report, w source, version stri
 	fmt.Fprintf(out, "\nFAILED seeds: %d\n", len(failed))
 	for i, r := range failed[:min(len(failed), printedViolations)] {
 		v := r.Violations[0]
-		fmt.Fprintf(out, "\nseed %d, at %v, %v: %s\nreplay: %s    # with quorum %s\n", r.Seed, readable(v.At), v.Checker, v.Text, w.replay(r.Seed), version)
+		fmt.Fprintf(out, "\nseed %d, at %v, %v: %s\nreplay: %s    # with quorum %s\n", r.Seed, readable(v.At), v.Checker, v.Text, replayCommand(w, r.Seed), version)
 		fmt.Fprintf(out, "draw:   quorum sim explain %s\n", w.flags(r.Seed))
 		if i == 0 {
 			small := sim.Shrink(r, func(cfg sim.Config) *sim.Report { return w.run(r.Seed, cfg) })
@@ -181,7 +181,7 @@ func (c *command) writeJSON(out io.Writer, runner *seedRunner, w source) error {
 	}
 	for _, failed := range runner.failed {
 		v := failed.Violations[0]
-		summary.Violations = append(summary.Violations, jsonViolation{failed.Seed, milliseconds(v.At), v.Checker.String(), v.Text, w.replay(failed.Seed)})
+		summary.Violations = append(summary.Violations, jsonViolation{failed.Seed, milliseconds(v.At), v.Checker.String(), v.Text, replayCommand(w, failed.Seed)})
 	}
 	return json.NewEncoder(out).Encode(summary)
 }
