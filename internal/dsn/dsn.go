@@ -141,13 +141,14 @@ func explainInvalid(u *url.URL) string {
 	switch {
 	case u.Scheme == "":
 		return noScheme
-	case hasInvalidParameter(u):
-		return "invalid parameter; separate parameters with &, and escape special characters in a value (%3B for ;, %25 for %)"
 	case hasMisplacedSetting(u):
 		return "a password or token is outside the parameters; use scheme://user:password@host/path?name=value&name=value"
 	case hasMisplacedSecret(u):
 		return "unexpected @, : or // after the host; escape special characters in a password (%40 for @, %2F for /, " +
 			"%3F for ?, %23 for #), and separate multiple DSNs with spaces"
+	case hasInvalidParameter(u):
+		return "invalid parameter; write ? only once, separate parameters with &, and escape special characters " +
+			"in a value (%3F for ?, %23 for #, %3B for ;, %25 for %)"
 	case u.Opaque == "" && u.Host == "" && u.Path == "":
 		return "missing host or path; use scheme://host/path, such as redis://localhost:6379"
 	case u.Host != "" && u.Hostname() == "":
@@ -156,11 +157,11 @@ func explainInvalid(u *url.URL) string {
 	return ""
 }
 
-// hasInvalidParameter reports whether a parameter has a semicolon or an invalid escape. URL.Query would
-// silently drop it, even if it enables TLS or selects the server.
+// hasInvalidParameter reports whether a parameter has a semicolon or an invalid escape, or may follow a second ? or
+// a #. URL.Query would silently drop it, even if it enables TLS or selects the server.
 func hasInvalidParameter(u *url.URL) bool {
 	_, err := url.ParseQuery(u.RawQuery)
-	return err != nil
+	return err != nil || strings.Contains(u.RawQuery, "?") || u.Fragment != ""
 }
 
 // namesPath reports whether a DSN refers to a local resource rather than a host.

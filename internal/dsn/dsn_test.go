@@ -75,6 +75,10 @@ func TestParseRejectsParametersThatWouldBeDropped(t *testing.T) {
 	for _, text := range []string{
 		"postgres://h/db?sslmode=verify-full;schema=a", "redis://h?password=secret;1", "redis://h?password=secret%",
 		"dynamodb://locks?endpoint=http://[::1%lo]:4567",
+		"postgres://u:secret@h/db?application_name=web?sslmode=verify-full", "mysql://h/db??tls=true", "sqlite:locks.db?name=a?domain=b",
+		"u:secret@tcp(h)/db?reconnect=true?tls=true", "u:secret@/db?a=1?tls=true", "u@unix(/s)/db?a=1?tls=true", "jdbc:mysql://h/db?a=1?useSSL=true",
+		"mongodb://a:1,b/db?w=1?tls=true", "dynamodb://arn:aws:dynamodb:r:1:table/t?name=a?region=b", "custom://h?a=1?b=2",
+		"redis://h?name=a#1&prefix=b", "postgres://h/db?password=a#secret",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), "invalid parameter") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("Parse(%q): %v, want an error without the password", text, err)
@@ -85,6 +89,7 @@ func TestParseRejectsParametersThatWouldBeDropped(t *testing.T) {
 func TestParseConvertsTheDSNsOfMySQLClients(t *testing.T) {
 	for text, want := range map[string]string{
 		"u:p@/s%s,x@tcp(h:1)/db?loc=UTC": "mysql://u:p%40%2Fs%25s,x@h:1/db?loc=UTC",
+		"u:a?b#c?@tcp(h)/db?name=a%3F":   "mysql://u:a%3Fb%23c%3F@h/db?name=a%3F",
 		"tcp([::1]:1)/db":                "mysql://[::1]:1/db",
 		"u@unix(/run/s)/db?name=a":       "mysql://u@/db?socket=%2Frun%2Fs&name=a",
 		"mysql://u:p%40@tcp(h:1)/db":     "mysql://u:p%40@h:1/db",

@@ -20,6 +20,10 @@ var (
 	secretSetting = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`(?i)(pass(word|wd)?|pwd|secret\w*|token)\s*=`)
 	})
+	// secretName matches the name of a parameter whose value is a secret.
+	secretName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`pass|pwd|secret|token|credential|^(auth|pw)\b|(api|access|client|server)[_-]?key`)
+	})
 	// plainPlace matches a port or hosts, and a path.
 	plainPlace = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^(?:(\d{1,5})|[\w.-]+(?::\d{1,5})?(?:,[\w.-]+(?::\d{1,5})?)*)(?:/[\w./-]*)?$`)
@@ -32,9 +36,8 @@ func isPlainOpaque(u *url.URL) bool {
 	if namesPath(u) {
 		return !strings.Contains(u.Opaque, "@")
 	}
-	base, _, _ := strings.Cut(u.Scheme, "+")
 	m := plainPlace().FindStringSubmatch(u.Opaque)
-	return m != nil && (m[1] != "" || packages[base] != "")
+	return m != nil && (m[1] != "" || storeOf(u) != "")
 }
 
 // hasMisplacedSetting reports whether a secret setting is outside the query, as in host;password=x.
@@ -43,7 +46,13 @@ func hasMisplacedSetting(u *url.URL) bool {
 }
 
 // Mask returns a DSN that is safe to display.
-func Mask(dsn string) string {
+func Mask(dsn string) string { return mask(dsn, true) }
+
+// HasSecret reports whether a DSN has a secret or is too malformed to tell. Unlike [Mask], it takes the
+// word in redis://word@host for a user, as the store does.
+func HasSecret(dsn string) bool { return mask(dsn, false) != dsn }
+
+func mask(dsn string, hideRedisUser bool) string {
 	u, err := parseURL(dsn)
 	if all := Split(dsn); len(all) > 1 && slices.ContainsFunc(all[1:], func(s string) bool { return startsAnother(all[0], s) }) {
 		err = errors.New("several DSNs") // the first one's query may contain the others
@@ -66,14 +75,15 @@ func Mask(dsn string) string {
 	if misplaced || hasInvalidParameter(u) {
 		return u.Scheme + "://xxxxx"
 	}
-	_, password := u.User.Password()
-	// Consul has no users, so this is a token that lacks its leading colon.
-	alone := u.User != nil && !password && strings.HasPrefix(u.Scheme, "consul")
+	password, _ := u.User.Password()
+	// Consul has no users, and redis-cli reads a user without a password as the password.
+	mayBeSecret := storeOf(u) == "consulstore" || (hideRedisUser && storeOf(u) == "redisstore" && !u.Query().Has("password_file"))
+	alone := u.User.Username() != "" && password == "" && mayBeSecret
 	if len(secretsOf(u)) == 0 && !alone {
 		return dsn
 	}
 	switch {
-	case password:
+	case password != "":
 		u.User = url.UserPassword(u.User.Username(), "xxxxx")
 	case alone:
 		u.User = url.User("xxxxx")
@@ -150,8 +160,6 @@ func isSecret(key string, values []string) bool {
 	case "endpoint": // a URL, which can include a password
 		return strings.Contains(strings.Join(values, ""), "@")
 	}
-	// A wrong separator, such as a space or a second ?, leaves a secret in another parameter's value.
-	return slices.ContainsFunc(values, secretSetting().MatchString) || slices.ContainsFunc([]string{"pass", "pwd", "secret", "token"}, func(word string) bool {
-		return strings.Contains(key, word)
-	})
+	// A wrong separator, such as a space or a comma, leaves a secret in another parameter's value.
+	return secretName().MatchString(key) || slices.ContainsFunc(values, secretSetting().MatchString)
 }

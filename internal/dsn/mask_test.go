@@ -14,6 +14,17 @@ func TestMaskHidesSecrets(t *testing.T) {
 		"consul://secret@h":      "consul://xxxxx@h",
 		"redis://u:se#cret@h":    "redis://xxxxx",
 
+		"redis://secret@h":                            "redis://xxxxx@h",
+		"valkeys+cluster://secret:@h":                 "valkeys+cluster://xxxxx@h",
+		"unix://secret@/redis.sock":                   "unix://xxxxx@/redis.sock",
+		"redis://u@h?password_file=f":                 "redis://u@h?password_file=f",
+		"redis://h?auth=secret":                       "redis://h?auth=xxxxx",
+		"redis://h?auth[]=u&auth[]=secret":            "redis://h?auth%5B%5D=xxxxx",
+		"postgres://u@h/db?scram_client_key=secret":   "postgres://u@h/db?scram_client_key=xxxxx",
+		"postgres://u@h/db?sslkey=f&require_auth=md5": "postgres://u@h/db?sslkey=f&require_auth=md5",
+		"dynamodb://t?aws_access_key_id=secret":       "dynamodb://t?aws_access_key_id=xxxxx",
+		"mongodb://h/db?authSource=admin":             "mongodb://h/db?authSource=admin",
+
 		"mongodb://a:1,b/db":          "mongodb://a:1,b/db",
 		"mongodb://u:secret@a:1,b/db": "mongodb://u:xxxxx@a:1,b:27017/db",
 		"mongodb://u:1,secret/x@h/db": "mongodb://xxxxx",

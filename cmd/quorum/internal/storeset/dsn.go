@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/exit"
+	"github.com/quorumlock/quorum/internal/dsn"
 	"github.com/quorumlock/quorum/internal/settings/machinestores"
 )
 
@@ -114,9 +115,7 @@ func checkPath(u *url.URL, kind string) (string, error) {
 }
 
 // HasPassword reports whether a DSN contains a secret.
-func HasPassword(dsns ...string) bool {
-	return slices.ContainsFunc(dsns, func(dsn string) bool { return quorum.MaskDSN(dsn) != dsn })
-}
+func HasPassword(dsns ...string) bool { return slices.ContainsFunc(dsns, dsn.HasSecret) }
 
 // isOnThisMachine reports whether a DSN names a file or SQLite store.
 func isOnThisMachine(dsn string) bool {

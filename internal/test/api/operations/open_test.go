@@ -161,7 +161,7 @@ func TestCloseClosesOnlyStoresCreatedByOpen(t *testing.T) {
 func TestMaskDSNPreservesNonSecretParts(t *testing.T) {
 	for dsn, want := range map[string]string{
 		"redis://a:6379/0?pool=3":       "redis://a:6379/0?pool=3",
-		"redis://user@a":                "redis://user@a",
+		"postgres://user@a":             "postgres://user@a",
 		"etcd://u:pw@a:1,b:2/x":         "etcd://u:xxxxx@a:1,b:2/x",
 		"redis://a:1;redis://:pw@b:1":   "redis://xxxxx",
 		"redis://a,redis://:pw@b":       "redis://xxxxx",
