@@ -60,6 +60,7 @@ func ofMySQL(err error) Kind {
 
 var mysqlNumbers = map[uint16]Kind{
 	1045: Authentication, // ER_ACCESS_DENIED_ERROR
+	1049: rejectedDSN,    // ER_BAD_DB_ERROR
 	1698: Authentication, // ER_ACCESS_DENIED_NO_PASSWORD_ERROR
 	3159: TLS,            // ER_SECURE_TRANSPORT_REQUIRED
 }

@@ -8,8 +8,10 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -37,7 +39,33 @@ const (
 	NoSchema       Kind = "no_schema"
 	Quarantined    Kind = "quarantined"
 	Other          Kind = "other"
+
+	rejectedDSN Kind = "dsn" // the server lacks the database or rejects a parameter; [Of] reports it as Other
 )
+
+// IsPermanent reports whether a store will keep failing until someone corrects its DSN or the server's configuration.
+// It excludes whatever a restart explains. For example, a server that is shutting down may abort a TLS handshake or
+// reject writes.
+func IsPermanent(err error) bool {
+	switch kindOf(err) {
+	case Authentication, Permission, Mismatch, Duplicate, Unsupported, rejectedDSN:
+		return true
+	}
+	return err != nil && rejectsCertificate(err)
+}
+
+// rejectsCertificate reports whether the client does not trust the server's certificate, or the server demands another
+// one from the client.
+func rejectsCertificate(err error) bool {
+	loginNeedsTLS := kindOf(err) == TLS && errors.Is(err, fs.ErrPermission) // as PostgreSQL and MySQL report it
+	if loginNeedsTLS || has[*tls.CertificateVerificationError](err) {
+		return true
+	}
+	// gRPC preserves only the message, and crypto/tls does not export the type of an alert.
+	return certificateMessage().MatchString(err.Error())
+}
+
+var certificateMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`x509: |remote error: tls: [a-z ]*certificate`) })
 
 // classifier returns the kind of an error that it recognizes, and "" otherwise.
 type classifier = func(error) Kind
@@ -48,6 +76,13 @@ var clusterClassifiers []classifier
 // Of returns the kind of a store's error, or "" if err is nil. A timeout that wraps a more specific
 // cause has the kind of that cause.
 func Of(err error) Kind {
+	if kind := kindOf(err); kind != rejectedDSN {
+		return kind
+	}
+	return Other
+}
+
+func kindOf(err error) Kind {
 	if err == nil {
 		return ""
 	}
@@ -90,6 +125,9 @@ func ofRedis(err error) Kind {
 	if !ok {
 		return ""
 	}
+	if redis.HasErrorPrefix(reply, "DB index") { // its code is only ERR
+		return rejectedDSN
+	}
 	for word := range strings.FieldsSeq(reply.Error()) { // before Redis 7, a script's error nests the code
 		if kind, ok := redisCodes[strings.TrimPrefix(word, "-")]; ok {
 			return kind
@@ -100,12 +138,18 @@ func ofRedis(err error) Kind {
 
 var sqlStates = map[string]Kind{
 	"28000": Authentication, "28P01": Authentication, "42501": Permission, "25006": RejectsWrites, "53100": RejectsWrites,
+	"3D000": rejectedDSN,                                                                   // the database does not exist
+	"42704": rejectedDSN, "42602": rejectedDSN, "22023": rejectedDSN, "55P02": rejectedDSN, // an unknown, invalid or fixed parameter
 }
 
 func ofPostgres(err error) Kind {
 	var coded interface{ SQLState() string }
 	if !errors.As(err, &coded) || has[*neterror.TLSError](err) { // a missing client certificate is reported as 28000
 		return ""
+	}
+	// PgBouncer uses one code for its own errors, which include its timeouts.
+	if text := err.Error(); coded.SQLState() == "08P01" && (strings.Contains(text, "unsupported startup parameter") || strings.Contains(text, "no such database")) {
+		return rejectedDSN
 	}
 	return sqlStates[coded.SQLState()]
 }
