@@ -16,12 +16,12 @@ func TestVariablesAreExpandedInFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"redis://:a%2Fb%20%40c@redis:6379", "redis://b", "redis://c", "redis://d?password=a%2Fb+%40c"}
+	want := []string{"redis://:a%2Fb%20%40c@redis:6379", "redis://b", "redis://c", "redis://d?password=a%2Fb%20%40c"}
 	if got, err := s.Stores(); err != nil || !slices.Equal(got, want) {
 		t.Errorf("stores %q, %v, want %q", got, err, want)
 	}
 	for _, one := range s.List() {
-		if one.Name == "label" && one.Value != "costs $5 us" || strings.Contains(one.Value, "b+") {
+		if one.Name == "label" && one.Value != "costs $5 us" || strings.Contains(one.Value, "b%20") {
 			t.Errorf("%s is %q", one.Name, one.Value)
 		}
 	}
