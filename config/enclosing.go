@@ -139,8 +139,7 @@ func readResource(source machinestores.Source, environ []string) (*Settings, err
 	if err != nil {
 		return nil, err
 	}
-	f.expand(newExpander(source.Path, environ))
-	all, err := f.resources()
+	all, err := f.resources(environ)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,6 @@ type file struct {
 	path   string // empty if there is no file
 	values map[string]any
 	lines  map[[2]string]int // line numbers of top-level and second-level keys
-	keys   int               // how many checkSizes has counted
 }
 
 // readFile reads a configuration file. An empty path means no file.
@@ -36,6 +35,9 @@ func readFile(path string) (*file, error) {
 	}
 	parse := map[string]func([]byte) error{".yaml": f.parseYAML, ".yml": f.parseYAML, ".json": f.parseJSON, ".toml": f.parseTOML}
 	extension := strings.ToLower(filepath.Ext(path))
+	if strings.Contains(path, "://") {
+		return nil, fmt.Errorf("%w: expected the path of a configuration file, but got a DSN; put it in %s", quorum.ErrInvalidOption, storesVariable)
+	}
 	if parse[extension] == nil {
 		return nil, fmt.Errorf("%w: %s: unsupported file extension %q; use .yaml, .yml, .json or .toml", quorum.ErrInvalidOption, path, extension)
 	}
@@ -46,9 +48,6 @@ func readFile(path string) (*file, error) {
 	text := []byte(machinestores.PlainText(content))
 	if err := parse[extension](text); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", quorum.ErrInvalidOption, path, redactParseError(err))
-	}
-	if err := f.checkSizes(f.values, 0, "", ""); err != nil {
-		return nil, fmt.Errorf("%w: %w", quorum.ErrInvalidOption, err)
 	}
 	return f, nil
 }
@@ -135,7 +134,9 @@ func (f *file) addLine(parent, key string, line int) error {
 	if before := f.lines[at]; before > 0 {
 		return fileError(fmt.Sprintf("duplicate key %s on lines %d and %d", excerpt(strings.Trim(parent+"."+key, ".")), before, line))
 	}
-	f.lines[at] = line
+	if f.lines[at] = line; len(f.lines) > maxKeys {
+		return errTooManyKeys
+	}
 	return nil
 }
 
@@ -188,10 +189,7 @@ func redactParseError(err error) error {
 	if safe := fileError(""); errors.As(err, &safe) {
 		return safe
 	}
-	switch { // the YAML decoder reports its own limits only as text
-	case strings.Contains(err.Error(), "exceeded max depth"):
-		return errTooDeep
-	case strings.Contains(err.Error(), "excessive aliasing"):
+	if strings.Contains(err.Error(), "excessive aliasing") { // the YAML decoder reports its own limit only as text
 		return errTooManyAlias
 	}
 	if decoding, ok := errors.AsType[*toml.DecodeError](err); ok {

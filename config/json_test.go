@@ -23,8 +23,8 @@ func TestJSONEscapesAndLayoutsAreAccepted(t *testing.T) {
 
 func TestJSONErrorsNameTheirLineAndNoSecret(t *testing.T) {
 	for text, want := range map[string]string{
-		" \n":                                     "the file is empty",
-		`{"drift_rate": 1e999}`:                   "line 1 is out of range",
+		" \n":                                     "JSON needs an object",
+		`{"drift_rate": 1e999}`:                   "numbers are in range",
 		"{\"ttl\": \"3s\",\n}":                    "syntax error near line 2",
 		"{\"ttl\": \"3s\" // secret\n}":           "no comments",
 		"{\"stores\": [\"redis://:secret@h\"]\n":  "syntax error near line 1",

@@ -10,7 +10,6 @@ import (
 const (
 	maxDepth     = 32
 	maxKeys      = 10_000
-	maxKeySize   = 256
 	maxValueSize = 64 << 10
 	maxExpanded  = 2 << 20 // the size of a YAML document once its aliases are replaced
 
@@ -22,7 +21,7 @@ var (
 	errTooManyKeys  = fileError(fmt.Sprintf("more than %d keys; split the resources among several files", maxKeys))
 	errTooManyAlias = fileError("YAML aliases repeat too much of the file; use fewer aliases")
 
-	errExpandedValue   = fmt.Errorf("the value is longer than %d KiB once its variables are expanded; check the variables that it uses", maxValueSize>>10)
+	errExpandedValue   = fmt.Errorf("the value is longer than %d KiB once its variables are expanded; check them and its closing quote", maxValueSize>>10)
 	errExpandedStrings = fmt.Errorf("the values total more than %d MiB once their variables are expanded; use shorter variables", maxExpandedStrings>>20)
 )
 
@@ -71,45 +70,6 @@ func checkUniqueKeys(node *yaml.Node) error {
 			return fileError(fmt.Sprintf("duplicate key on lines %d and %d", before, key.Line))
 		}
 		lines[key.Value] = key.Line
-	}
-	return nil
-}
-
-// checkSizes checks the keys, the strings and the nesting of a decoded value that lies within depth collections.
-// name and field are the first two keys of its path.
-func (f *file) checkSizes(v any, depth int, name, field string) error {
-	if depth > maxDepth {
-		return fmt.Errorf("%s: %w", f.place(name, field), errTooDeep)
-	}
-	switch v := v.(type) {
-	case string:
-		if len(v) > maxValueSize {
-			return fmt.Errorf("%s: a value is longer than %d KiB; check for a missing closing quote", f.place(name, field), maxValueSize>>10)
-		}
-	case []any:
-		for _, item := range v {
-			if err := f.checkSizes(item, depth+1, name, field); err != nil {
-				return err
-			}
-		}
-	case map[string]any:
-		if f.keys += len(v); f.keys > maxKeys {
-			return fmt.Errorf("%s: %w", f.path, errTooManyKeys)
-		}
-		for _, key := range sortedKeys(v) {
-			name, field := name, field
-			if name == "" {
-				name = key
-			} else if field == "" {
-				field = key
-			}
-			if len(key) > maxKeySize {
-				return fmt.Errorf("%s: a key is longer than %d bytes; shorten it", f.place(name, field), maxKeySize)
-			}
-			if err := f.checkSizes(v[key], depth+1, name, field); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,9 +27,13 @@ func parse(to, v any) (err error) {
 	case *time.Duration:
 		*to, err = duration(v)
 	case *float64:
-		*to, err = fraction(v)
+		if *to, err = strconv.ParseFloat(plain(v), 64); err != nil {
+			return errors.New("expected a number, such as 0.01")
+		}
 	case *int:
-		*to, err = count(v)
+		if *to, err = strconv.Atoi(plain(v)); err != nil {
+			return errors.New("expected an integer")
+		}
 	case *bool:
 		*to, err = flag(v)
 	case *string:
@@ -51,25 +56,15 @@ func format(value any) string {
 			return ""
 		}
 		return (*value).String()
-	case *quorum.Order:
-		return value.String()
-	case *time.Duration:
-		return value.String()
-	case *float64:
-		return strconv.FormatFloat(*value, 'g', -1, 64)
-	case *int:
-		return strconv.Itoa(*value)
-	case *bool:
-		return strconv.FormatBool(*value)
 	}
-	return *value.(*string)
+	return fmt.Sprint(reflect.ValueOf(value).Elem())
 }
 
 func text(v any) (string, error) {
 	if s, ok := v.(string); ok {
 		return s, nil
 	}
-	return "", fmt.Errorf("expected a string, got %s", kind(v))
+	return "", errors.New("expected a string; put the value in quotes")
 }
 
 // words converts a string to lower case and replaces hyphens and underscores with spaces.
@@ -95,7 +90,7 @@ func dsns(v any) (all []string, err error) {
 			all = append(all, found...)
 		}
 	default:
-		return nil, fmt.Errorf("expected a string or a list, got %s", kind(v))
+		return nil, errors.New("expected a DSN or a list of DSNs")
 	}
 	if len(all) == 0 {
 		return nil, errors.New("no stores are listed; use \"local\" for a per-user directory on this machine")
@@ -124,47 +119,19 @@ func order(v any) (quorum.Order, error) {
 }
 
 func duration(v any) (time.Duration, error) {
-	s, isText := v.(string)
-	if !isText { // only 0 needs no unit
-		s = fmt.Sprint(v)
-	}
-	d, err := machinestores.ParseDuration(s)
-	if err != nil && isText {
+	d, err := machinestores.ParseDuration(plain(v)) // 0 needs no unit, so it may be a number
+	if s, isText := v.(string); err != nil && isText {
 		return 0, fmt.Errorf("%w, got %q", err, excerpt(s))
 	}
 	return d, err
 }
 
-func fraction(v any) (float64, error) {
-	switch v := v.(type) {
-	case float64:
-		return v, nil
-	case int, int64:
-		return strconv.ParseFloat(fmt.Sprint(v), 64)
-	case string:
-		if f, err := strconv.ParseFloat(strings.TrimSpace(v), 64); err == nil {
-			return f, nil
-		}
+// plain returns a string or a number as text. JSON has only floats, so a whole one must have no exponent.
+func plain(v any) string {
+	if f, ok := v.(float64); ok {
+		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
-	return 0, errors.New("expected a number, such as 0.01")
-}
-
-func count(v any) (int, error) {
-	switch v := v.(type) {
-	case int:
-		return v, nil
-	case int64: // from TOML
-		return int(v), nil
-	case float64: // from JSON
-		if n := int(v); float64(n) == v {
-			return n, nil
-		}
-	case string:
-		if n, err := strconv.Atoi(strings.TrimSpace(v)); err == nil {
-			return n, nil
-		}
-	}
-	return 0, errors.New("expected an integer")
+	return strings.TrimSpace(fmt.Sprint(v))
 }
 
 func flag(v any) (bool, error) {
@@ -178,25 +145,6 @@ func flag(v any) (bool, error) {
 		return false, nil
 	}
 	return false, errors.New("expected true or false")
-}
-
-// kind describes the type of a value in terms that apply to configuration files.
-func kind(v any) string {
-	switch v.(type) {
-	case nil:
-		return "null"
-	case string:
-		return "a string"
-	case bool:
-		return "a boolean"
-	case []any:
-		return "a list"
-	case map[string]any:
-		return "a table"
-	case int, int64, uint64, float64:
-		return "a number"
-	}
-	return "an unsupported type" // such as a date
 }
 
 func parseStrategy(v any) (quorum.Strategy, error) {

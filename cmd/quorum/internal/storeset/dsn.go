@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -51,31 +50,16 @@ func checkDSNs(origin string, dsns []string) ([]string, error) {
 	return checked, nil
 }
 
-// hostAndPort matches an address without a scheme. Errors quote an invalid DSN only if it is such
-// an address or a path, since anything else may contain a password.
-var hostAndPort = regexp.MustCompile(`^[A-Za-z0-9.-]+(:[0-9]{1,5})?$`)
-
 func checkDSN(text string) (string, error) {
 	switch {
 	case runtime.GOOS == "windows" && isOnThisMachine(text): // before its path is mistaken for a password
 		return "", machinestores.ErrNoLocalStore
 	case strings.EqualFold(text, machinestores.Local):
 		return machinestores.Expand(text) // missing parent directories are created
-	case text == "":
-		return "", errors.New("the DSN is empty; use redis://host:port/db, file:/directory or local")
-	case strings.HasPrefix(text, "/"):
+	case strings.HasPrefix(text, "/") && !strings.Contains(text, "@"): // unlike //user:password@host
 		return "", fmt.Errorf("%s is a path, not a DSN; use file:%s", text, text)
-	case hostAndPort.MatchString(text):
-		return "", fmt.Errorf("%s is not a DSN; use redis://%s for a Redis server", text, text)
 	}
-	u, err := quorum.ParseDSN(text)
-	if n := len(quorum.SplitDSNs(text)); err != nil && n > 1 {
-		return "", fmt.Errorf("the value appears to contain %d DSNs; repeat --store for each, or separate them with spaces in %s", n, Variable)
-	}
-	var invalid interface{ Detail() string }
-	if errors.As(err, &invalid) {
-		return "", errors.New(invalid.Detail())
-	}
+	u, err := dsn.Parse(text)
 	if err != nil {
 		return "", err
 	}
@@ -85,16 +69,14 @@ func checkDSN(text string) (string, error) {
 	case "sqlite":
 		return checkPath(u, "file")
 	}
-	if slices.ContainsFunc(allOpeners(), func(o quorum.Opener) bool { return slices.Contains(o.Schemes, u.Scheme) }) {
-		return text, nil
+	var schemes []string
+	for _, o := range allOpeners() {
+		schemes = append(schemes, o.Schemes...)
 	}
-	clusters, note := "mysql:// (also for MariaDB), mongodb://, mongodb+srv://, dynamodb://table, "+
-		"consul://, consuls:// (TLS), etcd://, etcds:// (TLS), kube://namespace, ", ""
-	if len(clusterOpeners) == 0 {
-		clusters, note = "", "; this build omits the other stores because it has the tag noclusters"
+	if !slices.Contains(schemes, u.Scheme) {
+		return "", fmt.Errorf("unknown store type %q; use a DSN such as redis://host:6379; this build supports %s", u.Scheme, strings.Join(schemes, ", "))
 	}
-	return "", fmt.Errorf("unknown store type %q; use redis://, rediss:// (TLS), redis+cluster://, redis+sentinel://, "+
-		"valkey://, valkeys:// (TLS), unix:///redis.sock, postgres://, %sfile:/directory, sqlite:/file or local%s", u.Scheme, clusters, note)
+	return text, nil
 }
 
 // checkPath rejects a relative path, and a path whose parent directory is missing, because a typo

@@ -29,10 +29,10 @@ func TestInvalidDSNSuggestsTheCorrectForm(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	for text, part := range map[string]string{
 		"":                            "empty",
-		"foo":                         "redis://foo",
-		"localhost":                   "redis://localhost",
-		"localhost:6379":              "redis://localhost:6379",
-		"127.0.0.1:6379":              "redis://127.0.0.1:6379",
+		"foo":                         "such as redis://host:6379",
+		"localhost":                   "such as redis://host:6379",
+		"localhost:6379":              "such as redis://host:6379",
+		"127.0.0.1:6379":              "such as redis://host:6379",
 		"/dir":                        "file:/dir",
 		"file:dir":                    "absolute",
 		"file:":                       "missing host or path",
@@ -40,13 +40,15 @@ func TestInvalidDSNSuggestsTheCorrectForm(t *testing.T) {
 		"file:" + missing + "/locks":  missing,
 		"sqlite:locks.db":             "sqlite:/file",
 		"sqlite:" + missing + "/x":    missing,
-		"zookeeper://h:1":             "redis://, rediss:// (TLS), redis+cluster://",
+		"zookeeper://h:1":             "redis+cluster",
 		"redis://u:s3cret@h:port":     `DSN "redis://xxxxx": invalid host, port or character`,
-		"redis://a redis://b":         "2 DSNs; repeat --store",
-		"redis://:s3cret@a,redis://b": "2 DSNs; repeat --store",
-		"redis://a?name=a redis://:s3cret@b?name=b": "2 DSNs; repeat --store",
+		"redis://a redis://b":         "2 DSNs; pass each one separately",
+		"redis://:s3cret@a,redis://b": "2 DSNs; pass each one separately",
+		"redis://a?name=a redis://:s3cret@b?name=b": "2 DSNs; pass each one separately",
 		"u:s3cret@h:6379":        "",
 		"host=h password=s3cret": "postgres://user@host:port/database",
+		"//u:s3cret@h":           "missing scheme",
+		"s3cret":                 "missing scheme",
 		"s3cret@h":               "missing scheme",
 	} {
 		_, err := checkArguments([]string{"file:/fine", text})
@@ -77,7 +79,7 @@ func TestPasswordsInArgumentsAreRejected(t *testing.T) {
 
 func TestUnknownStoreTypeSuggestsOnlyTypesOfThisBuild(t *testing.T) {
 	_, unsupported := checkDSN("etcd://h:1")
-	if _, err := checkDSN("zookeeper://h:1"); err == nil || strings.Contains(err.Error(), "etcd://") != (unsupported == nil) {
+	if _, err := checkDSN("zookeeper://h:1"); err == nil || strings.Contains(err.Error(), "etcd") != (unsupported == nil) {
 		t.Errorf("the error is %v, and that for etcd is %v", err, unsupported)
 	}
 }

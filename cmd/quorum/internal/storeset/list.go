@@ -3,8 +3,6 @@ package storeset
 import (
 	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorum"
@@ -37,21 +35,14 @@ func readFile(source, path string) (*Set, error) {
 
 // check validates the list. source identifies the file in errors.
 func (l *storeList) check(source string) (*Set, error) {
-	path, found, err := l.path, l.dsns, l.err
-	if extension := filepath.Ext(path); err != nil && slices.Contains([]string{".yaml", ".yml", ".json", ".toml"}, extension) {
-		return nil, exit.Usagef("%s: %w; for a configuration file, use --config %s", source, err, shell.Quote(path))
+	if l.err != nil && strings.Contains(l.path, "://") { // both source and the error would show its password
+		return nil, exit.Usagef("expected the path of a stores file, but got the DSN %s; use --store or %s", quorum.MaskDSN(l.path), Variable)
 	}
-	if err != nil && strings.Contains(path, "://") {
-		return nil, exit.Usagef("%s: expected a file path but got a DSN; use --store %s", source, shell.Quote(quorum.MaskDSN(path)))
+	if l.err != nil {
+		return nil, exit.Usagef("%s: %w", source, l.err)
 	}
-	if err != nil {
-		return nil, exit.Usagef("%s: %w", source, err)
-	}
-	dsns, err := checkDSNs(source, found)
-	if err != nil {
-		return nil, err
-	}
-	return &Set{DSNs: dsns, From: source, InFile: true, Notes: passwordWarnings(path, found)}, nil
+	dsns, err := checkDSNs(source, l.dsns)
+	return &Set{DSNs: dsns, From: source, InFile: true, Notes: passwordWarnings(l.path, l.dsns)}, err
 }
 
 // passwordWarnings returns a warning if a world-readable file contains passwords.

@@ -215,3 +215,12 @@ func TestSystemFileNamedByAFlagFollowsItsChange(t *testing.T) {
 		t.Errorf("the new set is %+v, %v", set, err)
 	}
 }
+
+func TestDSNInPlaceOfAPathShowsNoPassword(t *testing.T) {
+	const dsn = "redis://:s3cret@h.example"
+	for _, flags := range []Flags{{File: dsn}, {Config: dsn}} {
+		if _, err := flags.Find(); exit.Code(err) != exit.Usage || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%+v: got %v, want a usage error without the password", flags, err)
+		}
+	}
+}
