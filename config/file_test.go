@@ -46,6 +46,7 @@ func TestAlternativeEncodingsAndSpellingsAreAccepted(t *testing.T) {
 	for name, text := range map[string]string{
 		"byte order mark": "\ufeff" + plain, "Windows": strings.ReplaceAll(plain, "\n", "\r\n"),
 		"version directive": "# locks\n%YAML 1.2\n---\n" + plain + "...\n", "closing separator": "---\n" + plain + "---\n# end\n",
+		"concatenated files":   "\ufeff# locks\n\ufeff" + plain,
 		"other spelling":       "Stores:\n- 'memory://a '\n- \"memory://b\"\nmax-ttl: 2m\nWAIT: 5s\norder: All-at-once\nfailOnOutage: yes\n",
 		"non-breaking spaces":  strings.ReplaceAll(plain, ": ", ":\u00a0"),
 		"stores as one string": "stores: memory://a, memory://b\nMax_TTL: 120s\nwait: 5000ms\norder: ALL_AT_ONCE\nfail on outage: on\n",

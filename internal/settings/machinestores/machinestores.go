@@ -107,9 +107,10 @@ func ReadNew(path string) (dsns []string, err error) {
 	return dsns, nil
 }
 
-// PlainText removes a byte order mark from a file's content, and normalizes line endings and non-breaking spaces.
+// PlainText normalizes the line endings and non-breaking spaces in a file's content. It removes all byte order marks,
+// because a concatenation of files has several.
 func PlainText(content []byte) string {
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ").Replace(strings.TrimPrefix(string(content), "\ufeff"))
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u00a0", " ", "\ufeff", "").Replace(string(content))
 }
 
 // withoutComment truncates a line at a # that starts the line or follows whitespace. Any other #
