@@ -51,21 +51,20 @@ func IsPermanent(err error) bool {
 	case Authentication, Permission, Mismatch, Duplicate, Unsupported, rejectedDSN:
 		return true
 	}
-	return err != nil && rejectsCertificate(err)
+	return err != nil && disagreesOnTLS(err)
 }
 
-// rejectsCertificate reports whether the client does not trust the server's certificate, or the server demands another
-// one from the client.
-func rejectsCertificate(err error) bool {
+// disagreesOnTLS reports whether the client or the server rejects the other's certificate or lack of TLS.
+func disagreesOnTLS(err error) bool {
 	loginNeedsTLS := kindOf(err) == TLS && errors.Is(err, fs.ErrPermission) // as PostgreSQL and MySQL report it
-	if loginNeedsTLS || has[*tls.CertificateVerificationError](err) {
-		return true
-	}
-	// gRPC preserves only the message, and crypto/tls does not export the type of an alert.
-	return certificateMessage().MatchString(err.Error())
+	return loginNeedsTLS || has[*tls.CertificateVerificationError](err) || tlsRejection().MatchString(err.Error())
 }
 
-var certificateMessage = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`x509: |remote error: tls: [a-z ]*certificate`) })
+// tlsRejection matches the errors that have no type. gRPC preserves only the message of a failed verification, crypto/tls
+// does not export its alerts, and the SQL drivers describe a server without TLS in plain errors.
+var tlsRejection = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`x509: |remote error: tls: [a-z ]*certificate|server refused TLS connection|server does not support TLS`)
+})
 
 // classifier returns the kind of an error that it recognizes, and "" otherwise.
 type classifier = func(error) Kind
@@ -138,8 +137,8 @@ func ofRedis(err error) Kind {
 
 var sqlStates = map[string]Kind{
 	"28000": Authentication, "28P01": Authentication, "42501": Permission, "25006": RejectsWrites, "53100": RejectsWrites,
-	"3D000": rejectedDSN,                                                                   // the database does not exist
-	"42704": rejectedDSN, "42602": rejectedDSN, "22023": rejectedDSN, "55P02": rejectedDSN, // an unknown, invalid or fixed parameter
+	"3D000": rejectedDSN,                                                                                         // the database does not exist
+	"42704": rejectedDSN, "42602": rejectedDSN, "22023": rejectedDSN, "42601": rejectedDSN, "55P02": rejectedDSN, // an unknown, invalid or fixed parameter
 }
 
 func ofPostgres(err error) Kind {
