@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"net"
 	"testing"
 	"time"
@@ -50,5 +52,18 @@ func TestCausesOmitAbandonedCalls(t *testing.T) {
 	})
 	if want := "b: not waited for by the proxy"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// Otherwise an old rejection would end a wait of quorum serve during a later outage.
+func TestStoreErrorIsForgottenAfterAGrant(t *testing.T) {
+	r, timeout := NewReporter(io.Discard), quorum.Vote{Store: "a", Err: context.DeadlineExceeded}
+	r.Observe(quorum.Event{Kind: quorum.EventStoreFailed, Store: "a", Err: fs.ErrPermission})
+	if err := r.errorOf(timeout); err != fs.ErrPermission {
+		t.Errorf("before the grant: got %v, want the rejection", err)
+	}
+	r.Observe(quorum.Event{Kind: quorum.EventAcquired, Votes: []quorum.Vote{{Store: "a", Outcome: quorum.OutcomeGranted}}})
+	if err := r.errorOf(timeout); err != timeout.Err {
+		t.Errorf("after the grant: got %v, want the timeout", err)
 	}
 }
