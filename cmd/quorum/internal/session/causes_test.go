@@ -67,3 +67,10 @@ func TestStoreErrorIsForgottenAfterAGrant(t *testing.T) {
 		t.Errorf("after the grant: got %v, want the timeout", err)
 	}
 }
+
+func TestMismatchIsLeftToTheLocker(t *testing.T) {
+	s := &Session{Reporter: NewReporter(io.Discard)} // a query of the stores would panic
+	if s.CannotWork(t.Context(), []quorum.Vote{{Store: "a", Err: &quorum.RefusedError{Outcome: quorum.OutcomeMismatch}}}) {
+		t.Error("a mismatch ends the wait, although the stores may be in a membership change")
+	}
+}
