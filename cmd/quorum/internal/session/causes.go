@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,12 +89,26 @@ func (s *storeErrors) lastOf(store string) error {
 // DuplicateCause replaces the library's long advice about a duplicate server, which is printed only once.
 const DuplicateCause = "does not vote, because it is the same server as another store"
 
-func (s *storeErrors) cause(v quorum.Vote) string {
+// errorOf returns the error of a vote or, if that reveals nothing, the store's last informative one since it granted a vote.
+func (s *storeErrors) errorOf(v quorum.Vote) error {
 	s.record(v.Store, v.Err)
-	err := v.Err
-	if last := s.lastOf(v.Store); last != nil && (err == nil || isTimeout(err)) {
-		err = last
+	s.forgetGranted(v)
+	return cmp.Or(s.lastOf(v.Store), v.Err)
+}
+
+// forgetGranted discards the errors of the stores that have granted their votes.
+func (s *storeErrors) forgetGranted(votes ...quorum.Vote) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range votes {
+		if v.Outcome == quorum.OutcomeGranted {
+			delete(s.last, v.Store)
+		}
 	}
+}
+
+func (s *storeErrors) cause(v quorum.Vote) string {
+	err := s.errorOf(v)
 	if err == nil {
 		return v.Outcome.String()
 	}

@@ -59,6 +59,8 @@ func (r *Reporter) Observe(e quorum.Event) {
 		case r.waiting <- e:
 		default: // the previous one is still being reported
 		}
+	case quorum.EventAcquired:
+		r.forgetGranted(e.Votes...)
 	case quorum.EventNewSet:
 		if r.Waits {
 			r.Once("%s", newSetAdvice)
