@@ -39,8 +39,7 @@ func (a Limiter) Enter(ctx context.Context, wait time.Duration, abort <-chan str
 	case <-abort:
 		return 0, ErrAborted
 	case <-timeout:
-		return 0, fmt.Errorf("gave up after waiting %v for one of this process's %d in-flight acquisitions to finish: %w",
-			wait, cap(a), context.DeadlineExceeded)
+		return 0, fmt.Errorf("this process is at its limit of %d in-flight acquisitions: %w", cap(a), context.DeadlineExceeded)
 	}
 	if wait > 0 {
 		wait = max(wait-time.Since(began), 1)

@@ -66,6 +66,18 @@ func matches(end ending, setup func(*world), want ...error) func(*world) {
 	}
 }
 
+// reportsWholeWait checks that an error has the duration of the call, and not that of its last step.
+func reportsWholeWait(setup func(*world)) func(*world) {
+	return func(w *world) {
+		c, limit := atWait(w, setup)
+		wait := limit.Sub(c.began)
+		op, ok := errors.AsType[*quorum.OpError](c.err)
+		if !ok || op.Took < wait || !strings.Contains(op.Error(), fmt.Sprintf("gave up after waiting %v:", wait)) {
+			w.failf("with Wait(%v): %v", wait, c.err)
+		}
+	}
+}
+
 // afterWait runs a call that gets its lock after 40 s.
 func afterWait(w *world, fn work, a args) *call {
 	release := w.block()
@@ -184,6 +196,8 @@ var columns = []column{
 	{"DeadlineErrNoQuorum", matches(atDeadline, hung, quorum.ErrNoQuorum, context.DeadlineExceeded)},
 	{"WaitErrHeld", matches(atWait, held, quorum.ErrHeld, context.DeadlineExceeded)},
 	{"WaitErrNoQuorum", matches(atWait, refused, quorum.ErrNoQuorum, context.DeadlineExceeded)},
+	{"WaitErrHeldDuration", reportsWholeWait(held)},
+	{"WaitErrNoQuorumDuration", reportsWholeWait(refused)},
 	{"ErrCause", matches(atDeadline, held, errWhy)},
 	{"ErrNotRun", matches(atDeadline, held, quorum.ErrNotRun)},
 	{"ErrNamesHolder", func(w *world) {
