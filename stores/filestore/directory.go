@@ -52,7 +52,8 @@ type directory struct {
 	cached recordCache
 	sweep  sweeper
 
-	lockInfo fs.FileInfo
+	lockInfo  fs.FileInfo
+	valuePass *os.File // the listing that sweepValues continues, or nil
 }
 
 // openDirectory opens or creates the directory at path. It rejects one that other users could
@@ -201,6 +202,9 @@ func (d *directory) close() error {
 	err := d.root.Close()
 	if d.lock != nil {
 		err = errors.Join(err, d.lock.Close())
+	}
+	if d.valuePass != nil {
+		err = errors.Join(err, d.valuePass.Close())
 	}
 	return errors.Join(err, d.sweep.close())
 }

@@ -26,7 +26,8 @@
 // The directory contains the store's state in the file "record", an empty file "lock", and a small
 // file for each key in one of 256 subdirectories. Calls remove a few idle files at a time, about
 // ten minutes after their last use. The subdirectory "values" has a file for each lock value; see
-// quorum.Lease.SetValue.
+// quorum.Lease.SetValue. The subdirectory "expiry" lists the empty values by the day on which
+// they expire.
 //
 // The file "lock" is locked only during a call, not for the duration of a lease.
 //
