@@ -19,6 +19,7 @@ const (
 	locksDir      = ":name/"
 	wakeDir       = ":bell/"
 	valuesDir     = ":value/"         // separate from the lock directories, which clients read and clean as a whole
+	expiryDir     = ":expiry/"        // the index of the values that expire
 	completeKey   = setDir + "values" // the base of the record for which no value is missing
 
 	countPart  = "count"

@@ -3,8 +3,11 @@ package consulstore_test
 import (
 	"bytes"
 	"io"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/consul/api"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
@@ -23,6 +26,60 @@ func TestValuesExpire(t *testing.T) {
 		Advance: clock.Advance,
 		Clean:   func() { consulstore.CleanTexts(s) },
 	}.Run(t)
+}
+
+func TestCleanupReadsOnlyValuesThatExpire(t *testing.T) {
+	t.Parallel()
+	const brief, permanent = time.Hour, 100 * 365 * 24 * time.Hour
+	c := client(t, testserver.Consul(t).Addr)
+	s, clock := store(t, c), &wallClock{}
+	clock.of(s)
+	declareNew(t, s)
+	_ = s.Close() // disables background cleanup
+	swap := func(key, old, put string, keep time.Duration) {
+		t.Helper()
+		r := voteRequest(key, owner())
+		r.Keep = keep
+		if now, _, err := s.SwapValue(t.Context(), r, old, put); now != put || err != nil {
+			t.Fatalf("SwapValue(%q, %q) of %s = %q, %v", old, put, key, now, err)
+		}
+	}
+	// An earlier release writes values without changing the index.
+	writeUnindexed := func(key, value string) {
+		t.Helper()
+		if _, err := c.KV().Put(&api.KVPair{Key: "quorum/:value/" + key + "/text", Value: []byte(value)}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := func(entries int, values ...string) {
+		t.Helper()
+		page, err := s.ListValues(t.Context(), voteRequest("", owner()), "")
+		index, _, indexErr := c.KV().Keys("quorum/:expiry/", "", nil)
+		if err != nil || indexErr != nil || len(index) != entries || !slices.Equal(page.Names, values) {
+			t.Errorf("got the values %q and the index %q, want %q and %d entries; errors %v, %v", page.Names, index, values, entries, err, indexErr)
+		}
+	}
+	for _, key := range []string{"a/../empty", "job", "overwritten"} {
+		swap(key, "", "fence", brief)
+	}
+	swap("a/../empty", "fence", "later fence", brief)
+	swap("job", "fence", "done", permanent)
+	writeUnindexed("overwritten", `{"text":"done","end":99999999}`)
+	writeUnindexed("unindexed", `{"text":"fence","end":1}`)
+	want(2, "a/../empty", "job", "overwritten", "unindexed")
+
+	for _, key := range []string{"lock 1", "lock 2"} {
+		clock.Advance(40 * time.Minute)
+		acceptance.MustAcquire(t, s, voteRequest(key, owner())) // the store learns the time
+	}
+	if err := s.CleanValues(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	want(0, "job", "overwritten", "unindexed")
+	if err := s.CleanValues(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	want(0, "job", "overwritten")
 }
 
 // TestValueRoundTrips checks that reading a value takes one round trip, as does a subsequent write.

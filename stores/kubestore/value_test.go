@@ -2,8 +2,11 @@ package kubestore_test
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 	"time"
+
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
@@ -21,6 +24,38 @@ func TestValuesExpire(t *testing.T) {
 		Advance: func(d time.Duration) { x.wall = x.wall.Add(d) },
 		Clean:   func() { kubestore.CleanTexts(s) },
 	}.Run(t)
+}
+
+func TestCleanupReadsOnlyExpiredValues(t *testing.T) {
+	c := client(t, testserver.Leases(t), nil)
+	s := store(t, c)
+	x := newClocks(s)
+	declareNew(t, s)
+	_ = s.Close() // disables background cleanup
+	for key, keep := range map[string]time.Duration{"empty": time.Hour, "job": 1000 * time.Hour, "unlabeled": time.Hour} {
+		r := voteRequest(key, owner())
+		r.Keep = keep
+		if _, _, err := s.SwapValue(t.Context(), r, "", "text"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// An earlier release writes no label.
+	err := c.Patch(types.MergePatchType).Namespace(namespace).Resource("leases").Name(s.ValueName("unlabeled")).
+		Body([]byte(`{"metadata":{"labels":{"quorumlock.github.io/end":null}}}`)).Do(t.Context()).Error()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{"lock 1", "lock 2"} {
+		x.wall = x.wall.Add(40 * time.Minute)
+		acceptance.MustAcquire(t, s, voteRequest(key, owner())) // the store learns the time
+	}
+	for scan, want := range [][]string{{"job", "unlabeled"}, {"job"}} {
+		s.CleanValues(t.Context(), scan == 1)
+		page, err := s.ListValues(t.Context(), voteRequest("", owner()), "")
+		if slices.Sort(page.Names); err != nil || !slices.Equal(page.Names, want) {
+			t.Errorf("ListValues = %q, %v, want %q", page.Names, err, want)
+		}
+	}
 }
 
 // TestValueRoundTrips checks that reading a value takes two round trips, as does a subsequent write.
