@@ -19,6 +19,8 @@ import (
 
 const postgresDSN = "postgres://postgres@%s/postgres?sslmode=disable"
 
+const advisoryLockName = "advisory lock"
+
 var postgresBackend = backend{
 	name: "PostgreSQL", dsn: postgresDSN, opener: pgstore.Opener(), contenders: 16,
 	start: startPostgres,
@@ -31,11 +33,16 @@ var postgresBackend = backend{
 				}
 				return postgresLocks{postgresPool(s.tb, addr), upsert, update, true}
 			}},
-			{name: "advisory lock", open: func(s *servers) locks {
+			{name: advisoryLockName, open: func(s *servers) locks {
 				return postgresLocks{postgresPool(s.tb, addr), "select " + advisoryLock, "select " + advisoryUnlock, false}
 			}},
 		}
 	},
+}
+
+func postgresComparison(b *testing.B, r *report) {
+	measured := postgresBackend.compare(b, r)
+	r.headline.postgresOne, r.headline.postgresMany = measured[oneClientWorkload.name], measured[goroutinesWorkload.name]
 }
 
 // The minimal durable lock is an upsert that increments a fencing token, and an

@@ -12,21 +12,17 @@ import (
 // headlineRows are the libraries that every Redis table compares.
 var headlineRows = []row{byDefault, redsyncPlain, redsyncRueidis}
 
-// redisComparison measures the tables from which the README's headline is taken.
+// redisComparison measures the tables from which most of the README's headline is taken.
 func redisComparison(b *testing.B, r *report) {
-	var h headline
+	h := &r.headline
 	b.Run("latency", func(b *testing.B) { h.latency = redisLatency(b, r) })
-	b.Run("throughput", func(b *testing.B) { h.single, h.throughput = redisThroughput(b, r) })
+	b.Run("throughput", func(b *testing.B) { redisThroughput(b, r) })
 	b.Run("contention", func(b *testing.B) { h.contention = redisContention(b, r) })
 	b.Run("handover", func(b *testing.B) { h.handover = redisHandover(b, r) })
 	b.Run("failure", func(b *testing.B) {
-		h.failure = serverFailure(b, planned(1, time.Second), headlineRows)
-		r.show("failure", h.failure.figures("Library", failureColumns))
+		r.show("failure", serverFailure(b, planned(1, time.Second), headlineRows).figures("Library", failureColumns))
 	})
-	if h.complete() {
-		r.show("headline", h.table())
-		r.plotted = h.throughput
-	}
+	r.plotted = h.threeServers
 }
 
 // redisLatency returns the measurement with three servers.
@@ -48,8 +44,8 @@ func redisLatency(b *testing.B, r *report) (three *setting) {
 	return three
 }
 
-// redisThroughput returns the measurements of one goroutine on one server, and of many goroutines on three.
-func redisThroughput(b *testing.B, r *report) (single, three *setting) {
+// redisThroughput measures uncontended keys without a delay.
+func redisThroughput(b *testing.B, r *report) {
 	out := newTable([]column{
 		{"Locks/s", "rate", whole}, {"Ratio", "× redsync rate", twoDecimals}, {"Spread", "± rate", percent},
 		{"Client CPU (µs)", "client CPU", whole}, {"Server CPU (µs)", "server CPU", whole},
@@ -61,14 +57,13 @@ func redisThroughput(b *testing.B, r *report) (single, three *setting) {
 		})
 		return t
 	}
-	single = measure("1, one goroutine", 1, oneClient, redislockRow, rueidislockRow)
+	r.headline.oneGoroutine = measure("1, one goroutine", 1, oneClient, redislockRow, rueidislockRow)
 	measure("1, eight goroutines", 1, fewGoroutines, redislockRow, rueidislockRow)
-	measure("1", 1, manyGoroutines, redislockRow, rueidislockRow)
-	three = measure("3", 3, manyGoroutines, redsyncTuned)
+	r.headline.oneServer = measure("1", 1, manyGoroutines, redislockRow, rueidislockRow)
+	r.headline.threeServers = measure("3", 3, manyGoroutines, redsyncTuned)
 	measure("3, new keys", 3, manyOnNewKeys)
 	measure("5", 5, manyGoroutines)
 	r.show("throughput", out)
-	return single, three
 }
 
 // redisContention returns the measurement with separate clients.
@@ -113,33 +108,6 @@ func redisHandover(b *testing.B, r *report) (eight *setting) {
 	measure("8 goroutines of one client", 8, 1, planned(3, 2*time.Second))
 	r.show("handover", out)
 	return eight
-}
-
-// headline holds the measurements that the README quotes.
-type headline struct{ latency, single, throughput, contention, handover, failure *setting }
-
-// complete reports whether all measurements ran; -bench may select only some.
-func (h headline) complete() bool {
-	return !slices.Contains([]*setting{h.latency, h.single, h.throughput, h.contention, h.handover, h.failure}, nil)
-}
-
-func (h headline) table() *table {
-	out := &table{head: append([]string{"Workload"}, names(headlineRows)...), labels: 1}
-	add := func(workload string, t *setting, figure string, format func(float64) string) {
-		cells := []string{workload}
-		for _, r := range headlineRows {
-			cells = append(cells, format(t.median(r.name, figure)))
-		}
-		out.add(cells...)
-	}
-	add("Acquire and release, 3 servers, 2 ms round trip (ms)", h.latency, "cycle", millis)
-	add("Throughput, 3 servers, 128 goroutines (locks/s)", h.throughput, "rate", whole)
-	add("Throughput, 1 server, 1 goroutine (locks/s)", h.single, "rate", whole)
-	add("Throughput, 64 clients on one key (locks/s)", h.contention, "rate", whole)
-	add("Longest wait, 64 clients on one key (ms)", h.contention, "longest", millis)
-	add("Handover, 8 clients, 10 ms round trip (round trips)", h.handover, "handover trips", twoDecimals)
-	add("p99 latency with 1 of 5 servers frozen (ms)", h.failure, "frozen p99", millis)
-	return out
 }
 
 // detectionTime is the time that a client gets to detect the state of a server.

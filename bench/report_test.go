@@ -31,12 +31,13 @@ type section struct {
 
 var sections = []section{
 	{"redis", redisComparison},
+	{"restart", restart},
 	{"features", featureCosts},
 	{"distant", distantServer},
 	{"simultaneous", simultaneousAttempts},
-	{"postgresql", postgresBackend.compare},
-	{"etcd", etcdBackend.compare},
-	{"consul", consulBackend.compare},
+	{"postgresql", postgresComparison},
+	{"etcd", func(b *testing.B, r *report) { etcdBackend.compare(b, r) }},
+	{"consul", func(b *testing.B, r *report) { consulBackend.compare(b, r) }},
 	{"network", network},
 	{"clusters", clusters},
 	{"mixed", mixedQuorums},
@@ -48,11 +49,16 @@ var sections = []section{
 // A section that fails keeps its published tables.
 func BenchmarkReport(b *testing.B) {
 	redis.SetLogger(silence{})
+	var quoted headline // from the sections that have succeeded
 	for _, s := range selectedSections(b) {
-		r, began := &report{blocks: map[string]string{}}, time.Now()
+		r, began := &report{blocks: map[string]string{}, headline: quoted}, time.Now()
 		if !b.Run(s.name, func(b *testing.B) { s.measure(b, r) }) || len(r.blocks) == 0 {
 			continue
 		}
+		if r.headline != quoted && r.headline.complete() {
+			r.show("headline", r.headline)
+		}
+		quoted = r.headline
 		fmt.Printf("Section %s took %v.\n", s.name, time.Since(began).Round(time.Second))
 		if *write {
 			if err := r.write("results", pages...); err != nil {
@@ -87,12 +93,13 @@ func (silence) Printf(context.Context, string, ...any) {}
 
 // report holds the results of one section.
 type report struct {
-	blocks  map[string]string // Markdown, by the name of its marker in the pages
-	plotted *setting          // the data of the throughput chart, or nil
+	blocks   map[string]string // Markdown, by the name of its marker in the pages
+	plotted  *setting          // the data of the throughput chart, or nil
+	headline headline          // includes the measurements of earlier sections
 }
 
 // show prints a table and keeps it for the pages.
-func (r *report) show(block string, t *table) {
+func (r *report) show(block string, t fmt.Stringer) {
 	r.blocks[block] = t.String()
 	fmt.Printf("\n%s:\n\n%s\n", block, t)
 }

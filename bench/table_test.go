@@ -98,6 +98,7 @@ func twoDecimals(v float64) string  { return form("%.2f", v) }
 func percent(v float64) string      { return form("%.0f%%", 100*v) }
 func exactPercent(v float64) string { return form("%.1f%%", 100*v) }
 func millis(us float64) string      { return form("%.1f", us/1000) }
+func seconds(us float64) string     { return form("%.1f", us/1e6) }
 
 func form(format string, v float64) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {

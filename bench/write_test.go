@@ -56,7 +56,7 @@ func machine() string {
 			break
 		}
 	}
-	return fmt.Sprintf("Measured on %d cores (%s), %s/%s, %s, with clients and all servers on the same cores.",
+	return fmt.Sprintf("The clients and all servers share %d cores (%s; %s/%s, %s).",
 		runtime.NumCPU(), model, runtime.GOOS, runtime.GOARCH, runtime.Version())
 }
 
@@ -92,7 +92,7 @@ func fakeReport() *report {
 		rate += 1000
 		return sample{"rate": rate}
 	})
-	return &report{blocks: map[string]string{"headline": headline{t, t, t, t, t, t}.table().String()}, plotted: t}
+	return &report{blocks: map[string]string{"headline": headline{t, t, t, t, t, t, t, t, t, t}.String()}, plotted: t}
 }
 
 func TestReportReplacesOnlyMeasuredBlocks(t *testing.T) {
@@ -110,12 +110,12 @@ func TestReportReplacesOnlyMeasuredBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := string(out)
-	for _, want := range []string{"before\n", "| Throughput, 3 servers", " 2000 ", "\nbetween\n", "kept"} {
+	for _, want := range []string{"before\n", "| 3 Redis, 128 goroutines", " 2000 ", "servers share", "\nbetween\n", "kept"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the page lacks %q:\n%s", want, got)
 		}
 	}
-	if strings.Contains(got, "old") {
+	if strings.Contains(got, "\nold\n") {
 		t.Errorf("the page still has the old block:\n%s", got)
 	}
 	svg, err := os.ReadFile(filepath.Join(dir, "throughput.svg"))
