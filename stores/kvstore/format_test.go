@@ -95,6 +95,19 @@ func TestTableIDIsAppendedToTheRecord(t *testing.T) {
 	}
 }
 
+func TestGapIsAppendedToTheRecord(t *testing.T) {
+	const stored = "01520000000000000000000000" + "54809cc4f59ae1b106" + "47016b809cc4f59ae1b1060176" // never change these bytes
+	want := record{created: goldenTime, gap: gap{key: "k", end: goldenTime, basis: "v"}}
+	data := encode(&want)
+	if got := hex.EncodeToString(data); got != stored {
+		t.Errorf("the record is encoded as %s, want %s", got, stored)
+	}
+	var got record
+	if err := decode("key", Item{append(data, "a later field"...), "v"}, &got); err != nil || got != want {
+		t.Errorf("the record is decoded as %+v (%v), want %+v", got, err, want)
+	}
+}
+
 // A field that is added to the model would silently be lost in each write.
 func TestFormatCoversTheModel(t *testing.T) {
 	for _, c := range []struct {
@@ -147,7 +160,7 @@ func FuzzDecode(f *testing.F) {
 	for _, g := range golden {
 		f.Add(encode(g.item))
 	}
-	f.Add(encode(&record{created: goldenTime}))
+	f.Add(encode(&record{created: goldenTime, gap: gap{key: "k", end: goldenTime, basis: "v"}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, v := range []stored{&record{}, &lock{}, &value{}, &position{}} {
 			if decode("key", Item{data, "v"}, v) == nil && !bytes.HasPrefix(data, encode(v)) {

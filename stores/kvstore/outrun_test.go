@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
 
-// blindWrites counts the writes that do not follow a read.
+// blindWrites counts the writes of a lock that do not follow a read.
 type blindWrites struct {
 	kvstore.Driver
 	read  atomic.Bool
@@ -25,7 +25,7 @@ func (d *blindWrites) Get(ctx context.Context, keys ...string) ([]kvstore.Item, 
 }
 
 func (d *blindWrites) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
-	if !d.read.Swap(false) {
+	if key == kvstore.LockKey("hot key") && !d.read.Swap(false) {
 		d.count.Add(1)
 	}
 	return d.Driver.Put(ctx, key, value, expect)

@@ -36,20 +36,20 @@ func (d *dated) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstor
 	return items, status, err
 }
 
-// unaware is a client that neither reads nor keeps the creation time or the identifier.
+// unaware is a client that neither reads nor keeps the creation time, the identifier or a gap.
 type unaware struct{ *dated }
 
 func (d unaware) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
 	items, status, err := d.dated.Get(ctx, keys...)
 	status.Created, status.TableID = time.Time{}, ""
 	for i := range items {
-		items[i].Value = kvstore.WithoutCreated(keys[i], items[i].Value)
+		items[i].Value = kvstore.WithoutOptionalFields(keys[i], items[i].Value)
 	}
 	return items, status, err
 }
 
 func (d unaware) Put(ctx context.Context, key string, value []byte, expect string) (string, error) {
-	return d.dated.Put(ctx, key, kvstore.WithoutCreated(key, value), expect)
+	return d.dated.Put(ctx, key, kvstore.WithoutOptionalFields(key, value), expect)
 }
 
 // dump returns a function that loads the current items into a newer table.

@@ -47,6 +47,7 @@ func TestReadThatOverlapsARestorationMissesNoValue(t *testing.T) {
 		}
 		d.between = func() {
 			s.setValue("k", time.Hour)
+			s.other.AskForGap(t.Context(), "k", ms) // it must not make the next write of the record look like another request
 			s.check(s.other.CompleteValues(t.Context(), request(""), s.step(s.other).Base))
 		}
 		if text, complete, err := reader.SwapValue(t.Context(), request("k"), "", ""); err != nil || complete && text != "x" {
