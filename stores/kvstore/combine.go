@@ -151,7 +151,7 @@ func storedKeys(key string, others []*plannedPoll) []string {
 
 // readCombined reads a lock and makes the other polls. One whose item is invalid reports that when it is repeated.
 func (s *Store) readCombined(ctx context.Context, key string, others []*plannedPoll) (*entry, error) {
-	items, v, err := s.get(ctx, storedKeys(key, others)...)
+	items, v, err := s.getForPoll(ctx, storedKeys(key, others)...)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/hint"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/stores/kvstore"
 )
@@ -142,4 +143,69 @@ func (d *promoted) Get(ctx context.Context, keys ...string) ([]kvstore.Item, kvs
 	items, status, err := d.dated.Get(ctx, keys...)
 	status.Epoch = "1"
 	return items, status, err
+}
+
+// polling is a driver whose polls omit the creation time and the identifier.
+type polling struct {
+	pipelined
+	polls int
+}
+
+func (d *polling) Connections() int { return 4 }
+
+func (d *polling) Poll(ctx context.Context, keys ...string) ([]kvstore.Item, kvstore.Status, error) {
+	d.polls++
+	items, status, err := d.Get(ctx, keys...)
+	status.Created, status.TableID = time.Time{}, ""
+	return items, status, err
+}
+
+// poll makes a client read the key "k" as a waiter does.
+func (s *scene) poll(client *kvstore.Store) {
+	ctx, cancel := context.WithCancel(s.Context())
+	defer cancel()
+	s.check(client.Watch(ctx, request("k"), func(quorum.Wake) { cancel() }))
+}
+
+func TestRestoreThatAPollMissesIsDetectedByTheNextCall(t *testing.T) {
+	for name, call := range map[string]func(*scene, *kvstore.Store, quorum.Request) (trusted bool){
+		"acquisition": func(s *scene, client *kvstore.Store, _ quorum.Request) bool {
+			_, err := client.Acquire(s.Context(), request("free"))
+			return err == nil
+		},
+		"repeated acquisition for a semaphore": func(s *scene, client *kvstore.Store, held quorum.Request) bool {
+			held.Key, held.Limit = "elsewhere", time.Minute
+			_, err := client.Acquire(hint.WithOrigin(s.Context(), hint.Origin{Caller: new(hint.Caller)}), held)
+			return err == nil
+		},
+		"renewal": func(s *scene, client *kvstore.Store, held quorum.Request) bool {
+			_, err := client.Extend(s.Context(), held) // a quarantine admits it
+			s.check(err)
+			_, err = s.client(unaware{&dated{Driver: s.server}}).Acquire(s.Context(), request("free"))
+			return err == nil
+		},
+		"value": func(s *scene, client *kvstore.Store, held quorum.Request) bool {
+			_, complete, _ := client.SwapValue(s.Context(), held, "", "")
+			return complete
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothKinds(t, func(s *scene, table *dated) {
+				d, held := &polling{pipelined: pipelined{table}}, request("k")
+				client, elsewhere := s.client(d), held
+				elsewhere.Key = "elsewhere"
+				_, err := s.client(table).Acquire(s.Context(), elsewhere)
+				s.check(err)
+				_, err = client.Acquire(s.Context(), held)
+				s.check(err)
+				s.dump(table)()
+				if s.poll(client); d.polls != 1 {
+					s.Errorf("%d polls omitted the check, want 1", d.polls)
+				}
+				if call(s, client, held) {
+					s.Error("the restored table was trusted")
+				}
+			})
+		})
+	}
 }

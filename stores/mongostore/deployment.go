@@ -74,7 +74,15 @@ func (h *hello) check() error {
 	return nil
 }
 
-func (d *driver) status(ctx context.Context) (kvstore.Status, error) {
+func (d *driver) status(ctx context.Context) (status kvstore.Status, err error) {
+	if status, err = d.primaryStatus(ctx); err == nil {
+		status.TableID, err = d.collectionID(ctx)
+	}
+	return status, err
+}
+
+// primaryStatus checks the primary, and returns the status without the collection's UUID.
+func (d *driver) primaryStatus(ctx context.Context) (kvstore.Status, error) {
 	h := new(hello)
 	err := d.run(ctx, bson.D{{Key: "hello", Value: 1}}, h)
 	if err == nil {
@@ -83,14 +91,10 @@ func (d *driver) status(ctx context.Context) (kvstore.Status, error) {
 	if err != nil {
 		return kvstore.Status{}, err
 	}
-	id, err := d.collectionID(ctx)
-	if err != nil {
-		return kvstore.Status{}, err
-	}
 	d.primary.Store(h)
 	// A forced reconfiguration adds 10,000 to 109,999 to the version, and an ordinary one usually 1.
 	epoch := h.Set + "/" + strconv.FormatInt(h.SetVersion/10_000, 10)
-	return kvstore.Status{Time: h.Time, Epoch: epoch, TableID: id, Server: h.Topology.Process.Hex()}, nil
+	return kvstore.Status{Time: h.Time, Epoch: epoch, Server: h.Topology.Process.Hex()}, nil
 }
 
 // collectionID returns the collection's UUID, or "" if the collection does not exist. All members have the same

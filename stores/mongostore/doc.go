@@ -30,9 +30,9 @@
 // # Requests
 //
 // Without conflicts, an acquisition or a renewal takes a write, a find, a hello and a listCollections, and a
-// release takes only the write. An inspection or a poll takes the same four requests, and writes the barrier document.
-// Each of these operations waits for one majority commit. Most polls within 100 ms of a four-request
-// operation take only a find.
+// release takes only the write. An inspection takes the same four requests, and writes the barrier document. So does
+// a poll, but without the listCollections. Each of these operations waits for one majority commit. Most polls within
+// 100 ms of a hello take only a find.
 //
 // A client monitors each member over two connections, and opens up to 32 more to the primary. The driver
 // can ignore the primary of a rebuilt replica set, so a store from [Opener] replaces its client after

@@ -101,6 +101,11 @@ func testRequestsPerLock(t *testing.T, server *testserver.MongoDB) {
 		defer cancel()
 		check(t, s.Watch(ctx, r, func(quorum.Wake) { cancel() }))
 	})
+	poller := mongostore.NewDriver(c).(mongostore.Poller)
+	want("any other poll", "update find hello", fresh, func() {
+		_, _, err := poller.Poll(t.Context(), "test.a")
+		check(t, err)
+	})
 	want("a read", "update find hello listCollections", fresh, func() {
 		_, err := s.Inspect(t.Context(), r)
 		check(t, err)

@@ -97,3 +97,18 @@ func TestUnknownCreationTimeGrantsNoLock(t *testing.T) {
 	_, err := s.Acquire(t.Context(), newRequest("job"))
 	wantError(t, err, nil, "CREATE_TIME")
 }
+
+func TestPollDoesNotReadTheCreationTime(t *testing.T) {
+	onBoth(t, func(t *testing.T, f *flavor) {
+		n, table := f.shared(t), newName()
+		version, err := voting(t, open(t, at(n.Addr, table))).Driver().Put(t.Context(), "test.b", []byte("1"), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := onPool(t, rewritingPool(t, n, "multiStatements=true&"+unusualSession(n), "create_time", "no_such_column"), table)
+		items, status, err := s.Driver().(mysqlstore.Poller).Poll(t.Context(), "test.a", "test.b", "store.record")
+		if err != nil || items[0].Version != "" || items[1].Version != version || items[2].Version == "" || status.Epoch == "" {
+			t.Errorf("Poll = %v, %+v, %v; want the two stored items and the status", items, status, err)
+		}
+	})
+}
