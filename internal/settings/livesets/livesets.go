@@ -180,8 +180,8 @@ func (s *Set) explainEdit(ctx context.Context, edited *Spec) error {
 			return fmt.Errorf("%w: changing the address or the parameters of a store requires a restart", quorum.ErrInvalidOption)
 		}
 	}
-	return fmt.Errorf("%w: changing %s requires a membership change; undo the edit, and set new_stores, new_max_ttl or new_strategy instead",
-		quorum.ErrInvalidOption, s.difference(edited))
+	return fmt.Errorf("%w: changing %s requires a membership change; undo the edit, and set new_stores, new_max_ttl or new_strategy instead, "+
+		"or start this client again if that change is already done", quorum.ErrInvalidOption, s.difference(edited))
 }
 
 // checkChange returns the error with which DuringChange would reject the two sets.

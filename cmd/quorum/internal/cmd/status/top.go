@@ -31,18 +31,20 @@ top locks only a reserved key, to test writes. It sends each store at most about
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			w, err := flags.watch(ctx, cmd.ErrOrStderr())
+			stderr := cmd.ErrOrStderr()
+			out, isFile := cmd.OutOrStdout().(*os.File)
+			isScreen := isFile && top.IsScreen(out)
+			if isScreen {
+				stderr = io.Discard // messages would corrupt the display, which shows the same information
+			}
+			w, err := flags.watch(ctx, stderr)
 			if err != nil {
 				return err
 			}
-			defer func() {
-				stop() // keeps a poll of a hung store from delaying the exit
-				w.close(ctx)
-			}()
+			defer w.close(ctx, stop)
 			w.session.Reporter.ShowsLoss.Store(true)
-			if out, ok := cmd.OutOrStdout().(*os.File); ok && top.IsScreen(out) {
-				w.session.Reporter.Stderr = io.Discard // messages would corrupt the display, which shows the same information
-				go w.Run(ctx)                          // ends with the command
+			if isScreen {
+				go w.Run(ctx) // ends with the command
 				return top.Show(ctx, w.Watcher, os.Stdin, out)
 			}
 			for {

@@ -43,7 +43,7 @@ func (f *watchFlags) register(cmd *cobra.Command, interval string) {
 	}
 }
 
-// watch opens the stores for monitoring. The caller must cancel ctx and then close the monitor.
+// watch opens the stores for monitoring. The caller must close the monitor.
 func (f *watchFlags) watch(ctx context.Context, stderr io.Writer) (*monitor, error) {
 	w := &view.Watcher{Interval: f.interval, MaxLocks: f.maxLocks}
 	f.stores.Wrap = w.Wrap
@@ -71,7 +71,9 @@ func (w *monitor) progress(ctx context.Context) (report *quorum.ChangeReport) {
 	return report
 }
 
-func (w *monitor) close(ctx context.Context) {
+// close first calls stop, which cancels ctx, so that a poll of a hung store does not delay the exit.
+func (w *monitor) close(ctx context.Context, stop func()) {
+	stop()
 	w.files.Stop()
 	w.session.Shutdown(ctx)
 }
