@@ -68,6 +68,16 @@ func TestStoreErrorIsForgottenAfterAGrant(t *testing.T) {
 	}
 }
 
+// A client that only renews its locks during a rotation gets no grant.
+func TestStoreErrorIsForgottenAfterARecovery(t *testing.T) {
+	r, timeout := NewReporter(io.Discard), quorum.Vote{Store: "a", Err: context.DeadlineExceeded}
+	r.Observe(quorum.Event{Kind: quorum.EventStoreFailed, Store: "a", Err: fs.ErrPermission})
+	r.Observe(quorum.Event{Kind: quorum.EventStoreRecovered, Store: "a"})
+	if err := r.errorOf(timeout); err != timeout.Err {
+		t.Errorf("got %v, want the timeout", err)
+	}
+}
+
 func TestMismatchIsLeftToTheLocker(t *testing.T) {
 	s := &Session{Reporter: NewReporter(io.Discard)} // a query of the stores would panic
 	if s.CannotWork(t.Context(), []quorum.Vote{{Store: "a", Err: &quorum.RefusedError{Outcome: quorum.OutcomeMismatch}}}) {
