@@ -77,7 +77,7 @@ func enclosingPIDs(s *session.Session, key string) (pids []string) {
 
 // stillEnclosed reports whether the stores show that an enclosing quorum run holds key. A background
 // process keeps heldVariable after that run has ended. known is false if too few stores respond.
-func stillEnclosed(ctx context.Context, s *session.Session, key string) (enclosed, known bool) {
+func stillEnclosed(ctx context.Context, s *session.Session, key string, onlyWriters bool) (enclosed, known bool) {
 	pids := enclosingPIDs(s, key)
 	if len(pids) == 0 {
 		return false, true
@@ -86,7 +86,8 @@ func stillEnclosed(ctx context.Context, s *session.Session, key string) (enclose
 	if err != nil {
 		return false, false
 	}
-	enclosed = slices.ContainsFunc(session.HolderVotes(status), func(h quorum.Holder) bool { return slices.Contains(pids, display.LabelPID(h.Label)) })
+	votes := slices.DeleteFunc(session.HolderVotes(status), func(h quorum.Holder) bool { return onlyWriters && h.Mode != quorum.ModeExclusive })
+	enclosed = slices.ContainsFunc(votes, func(h quorum.Holder) bool { return slices.Contains(pids, display.LabelPID(h.Label)) })
 	return enclosed, enclosed || status.Verdict != quorum.VerdictUnknown
 }
 
@@ -130,7 +131,7 @@ func (r *runFlags) acquireChecked(ctx context.Context, s *session.Session, key s
 		return r.acquire(ctx, s.Locker, key)
 	}
 	mayBeEnclosed := func(key string) bool {
-		enclosed, known := stillEnclosed(ctx, s, key)
+		enclosed, known := stillEnclosed(ctx, s, key, false)
 		return enclosed || !known
 	}
 	deadline := time.Now().Add(r.wait)
@@ -149,8 +150,11 @@ func (r *runFlags) acquireChecked(ctx context.Context, s *session.Session, key s
 		if op := (*quorum.OpError)(nil); contended && r.slots > 0 {
 			announced, deadlock = checkSlots(ctx, s, key, r.slots, announced)
 		} else if contended && errors.As(err, &op) {
-			if enclosed, _ := stillEnclosed(ctx, s, op.Key); enclosed { // if both read, a writer is queued between them
-				deadlock = &deadlockError{key: op.Key}
+			for _, key := range r.lockKeys(key) { // the holder of op.Key may be waiting for another of the keys
+				// If both runs read the contended key, a writer is queued between them.
+				if enclosed, _ := stillEnclosed(ctx, s, key, r.shared && key != op.Key); enclosed {
+					deadlock = &deadlockError{key: key}
+				}
 			}
 		}
 		if deadlock != nil {
@@ -189,7 +193,7 @@ func nestedWaitReason(r *session.Reporter, key string, err error) string {
 func checkSlots(ctx context.Context, s *session.Session, key string, n int, announced *quorum.Lease) (*quorum.Lease, error) {
 	var own []string
 	for number := 1; number <= n; number++ {
-		if enclosed, _ := stillEnclosed(ctx, s, session.SlotLockKey(key, number)); enclosed {
+		if enclosed, _ := stillEnclosed(ctx, s, session.SlotLockKey(key, number), false); enclosed {
 			own = append(own, strconv.Itoa(number))
 		}
 	}
