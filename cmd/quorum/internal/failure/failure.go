@@ -57,7 +57,8 @@ func IsPermanent(err error) bool {
 // disagreesOnTLS reports whether the client or the server rejects the other's certificate or lack of TLS.
 func disagreesOnTLS(err error) bool {
 	loginNeedsTLS := kindOf(err) == TLS && errors.Is(err, fs.ErrPermission) // as PostgreSQL and MySQL report it
-	return loginNeedsTLS || has[*tls.CertificateVerificationError](err) || tlsRejection().MatchString(err.Error())
+	reachedServer := errors.As(err, new(interface{ SQLState() string }))    // with sslmode=allow, the attempt with TLS follows any failure
+	return loginNeedsTLS || !reachedServer && (has[*tls.CertificateVerificationError](err) || tlsRejection().MatchString(err.Error()))
 }
 
 // tlsRejection matches the errors that have no type. gRPC preserves only the message of a failed verification, crypto/tls
