@@ -42,8 +42,6 @@ func ofKubernetes(err error) Kind {
 	switch {
 	case kerrors.IsUnauthorized(err):
 		return Authentication
-	case kerrors.IsForbidden(err):
-		return Permission
 	case kerrors.IsTimeout(err), kerrors.IsServerTimeout(err):
 		return Timeout
 	}
