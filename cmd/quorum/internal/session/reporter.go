@@ -77,6 +77,8 @@ func (r *Reporter) Observe(e quorum.Event) {
 		r.reportUnreleased(e.Key, e.Store, e.Err)
 	case quorum.EventStoreFailed:
 		r.record(e.Store, e.Err)
+	case quorum.EventStoreRecovered:
+		r.forgetGranted(quorum.Vote{Store: e.Store, Outcome: quorum.OutcomeGranted})
 	case quorum.EventTwin:
 		r.reportDuplicate(e)
 	case quorum.EventAdvice:
