@@ -91,20 +91,6 @@ func stillEnclosed(ctx context.Context, s *session.Session, key string, onlyWrit
 	return enclosed, enclosed || status.Verdict != quorum.VerdictUnknown
 }
 
-// holderLabels returns the labels of the votes for key in the stores that respond.
-func holderLabels(ctx context.Context, s *session.Session, key string) (labels []string) {
-	status, err := s.Inspect(writeprobe.Skip(ctx), key)
-	if err != nil {
-		return nil
-	}
-	for _, store := range status.Stores {
-		for _, h := range store.State.Holders {
-			labels = append(labels, h.Label)
-		}
-	}
-	return labels
-}
-
 // lockKeys returns the keys of all locks that the flags may acquire.
 func (r *runFlags) lockKeys(key string) (keys []string) {
 	if r.slots == 0 {
@@ -207,8 +193,12 @@ func checkSlots(ctx context.Context, s *session.Session, key string, n int, anno
 	if announced.Err() != nil { // after a failure, the next round tries again
 		announced, _ = s.Acquire(ctx, key+waitSuffix, quorum.Shared(), quorum.Wait(0), quorum.Label(waitLabel+strings.Join(own, " ")))
 	}
-	for _, label := range holderLabels(ctx, s, key+waitSuffix) {
-		if numbers, ok := strings.CutPrefix(display.LabelText(label), waitLabel); ok {
+	waiters, err := s.Inspect(writeprobe.Skip(ctx), key+waitSuffix)
+	if err != nil {
+		return announced, nil
+	}
+	for _, h := range session.HolderVotes(waiters) {
+		if numbers, ok := strings.CutPrefix(display.LabelText(h.Label), waitLabel); ok {
 			own = append(own, strings.Fields(numbers)...)
 		}
 	}

@@ -32,10 +32,8 @@ func (r *runFlags) resolveTick(now time.Time) error {
 	} else if err != nil {
 		return exit.Usagef("--once %q: %v", r.once, err)
 	}
-	if tick.Local {
-		if err := checkTimeZone(r.once); err != nil {
-			return err
-		}
+	if err := checkTimeZone(r.once); err != nil && tick.Local {
+		return err
 	}
 	r.once = tick.Name
 	if tick.End.IsZero() {
