@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/term"
-
 	"github.com/quorumlock/quorum"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/layout"
 	"github.com/quorumlock/quorum/cmd/quorum/internal/view"
@@ -46,7 +44,7 @@ func NewReporter(stderr io.Writer) *Reporter {
 }
 
 // OnTerminal reports whether standard error is a terminal.
-func OnTerminal() bool { return term.IsTerminal(int(os.Stderr.Fd())) }
+func OnTerminal() bool { return layout.IsTerminal(os.Stderr) }
 
 // Observe is the observer of the Locker.
 func (r *Reporter) Observe(e quorum.Event) {

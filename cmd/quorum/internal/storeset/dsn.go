@@ -56,7 +56,7 @@ func checkDSN(text string) (string, error) {
 		return "", machinestores.ErrNoLocalStore
 	case strings.EqualFold(text, machinestores.Local):
 		return machinestores.Expand(text) // missing parent directories are created
-	case strings.HasPrefix(text, "/") && !strings.Contains(text, "@"): // unlike //user:password@host
+	case strings.HasPrefix(text, "/") && !strings.ContainsAny(text, "@?"): // what follows those may be a password
 		return "", fmt.Errorf("%s is a path, not a DSN; use file:%s", text, text)
 	}
 	u, err := dsn.Parse(text)

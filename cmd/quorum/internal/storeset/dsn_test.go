@@ -46,6 +46,7 @@ func TestInvalidDSNSuggestsTheCorrectForm(t *testing.T) {
 		"redis://:s3cret@a,redis://b": "2 DSNs; pass each one separately",
 		"redis://a?name=a redis://:s3cret@b?name=b": "2 DSNs; pass each one separately",
 		"u:s3cret@h:6379":        "",
+		"/db?password=s3cret":    "",
 		"host=h password=s3cret": "postgres://user@host:port/database",
 		"//u:s3cret@h":           "missing scheme",
 		"s3cret":                 "missing scheme",
