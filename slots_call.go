@@ -189,9 +189,10 @@ func (c *slotCall) ensureSlot(ctx context.Context) error {
 		defer func() { c.activeAt = c.elapsed() }() // the search itself does not count as waiting
 		c.readTurnstile(ctx)
 	}
-	untried = c.place.Unsearched(untried)
+	// A call that has waited in vain searches anyway, because its slot may be held for much longer than the others.
+	untried = c.place.Unsearched(untried, c.slots.memory.Backlog.IsLikely() && !c.waited)
 	if len(untried) == 0 || (c.isFirstPass() && c.waiter().MustQueue()) {
-		// Other calls of the line cover all slots, or a search could overtake the waiters at the turnstile.
+		// Other waiters cover all slots, or a search could overtake the waiters at the turnstile.
 		c.start()
 		return c.slots.full(nil)
 	}

@@ -13,23 +13,29 @@ import (
 // maxRemembered bounds the memory of a Locker that uses many semaphores.
 const maxRemembered = 1024
 
-// History remembers the Holds of a Locker's semaphores. The zero value is ready to use.
+// History has the Memory of each of a Locker's semaphores. The zero value is ready to use.
 type History struct {
-	mu    sync.Mutex
-	holds map[string]*Holds
+	mu  sync.Mutex
+	all map[string]*Memory
 }
 
-// Of returns the Holds of the semaphore key.
-func (h *History) Of(key string) *Holds {
+// Memory is what a Locker knows about a semaphore between its calls.
+type Memory struct {
+	Holds   Holds
+	Backlog Backlog
+}
+
+// Of returns the Memory of the semaphore key.
+func (h *History) Of(key string) *Memory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.holds[key] == nil {
-		if h.holds == nil || len(h.holds) == maxRemembered {
-			h.holds = map[string]*Holds{}
+	if h.all[key] == nil {
+		if h.all == nil || len(h.all) == maxRemembered {
+			h.all = map[string]*Memory{}
 		}
-		h.holds[key] = new(Holds)
+		h.all[key] = new(Memory)
 	}
-	return h.holds[key]
+	return h.all[key]
 }
 
 // Holds estimates how long slots are held. The zero value knows no hold. It is safe for concurrent use.
