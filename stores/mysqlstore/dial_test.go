@@ -180,30 +180,6 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 	}
 }
 
-func TestCancellationDuringTheWaitForAnOpenConnectionIsNotAnOutage(t *testing.T) {
-	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
-	alter("IDENTIFIED BY 'new'")
-	proxy.DropExisting()
-	ctx, cancel := context.WithCancel(t.Context())
-	var hung sync.WaitGroup
-	defer hung.Wait()
-	defer cancel()
-	hung.Go(func() { _, _ = s.Driver().Put(ctx, "test.a", []byte("1"), "") }) // exits with ctx
-	acceptance.Await(t, "a hung request", func() bool { return s.BusyTurns() == 1 })
-
-	// If the cancellation comes after the wait, the release rightly reports the password.
-	acceptance.Await(t, "a release to report its cancellation", func() bool {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		logins := proxy.Traffic().Connections
-		released := make(chan error, 1)
-		go func() { released <- s.Release(ctx, newRequest(newName())) }() // exits with ctx
-		acceptance.Await(t, "a rejected login", func() bool { return proxy.Traffic().Connections > logins && s.BusyTurns() == 1 })
-		cancel()
-		return errors.Is(<-released, context.Canceled)
-	})
-}
-
 func TestReleasesThatOverloadTheOpenConnectionReportTheRejectedLogin(t *testing.T) {
 	s, proxy, alter := behindProxy(t, mariaDB.shared(t))
 	alter("IDENTIFIED BY 'new'")

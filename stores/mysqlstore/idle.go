@@ -68,19 +68,15 @@ func (u *lastUses) roundTrip() time.Duration {
 }
 
 // connect returns a connection that is new, has responded recently or has not failed a test. After a failed
-// test it closes the other untrusted ones that it gets, because there is no time to test each. The caller
-// must decrement inUse when it returns the connection.
+// test it closes the other untrusted ones that it gets, because there is no time to test each.
 func (s *session) connect(ctx context.Context) (*sql.Conn, func(), error) {
 	failed := false
-	for idle := s.db.Stats().Idle; ; idle = min(idle-1, s.db.Stats().Idle) {
-		began := time.Now()
-		conn, done, err := s.dial(ctx)
+	for idle := s.db.Usage().Idle; ; idle = min(idle-1, s.db.Usage().Idle) {
+		conn, done, err := s.lender.Conn(s.caller)
 		if err != nil {
 			return nil, nil, err
 		}
-		s.inUse.Add(1)
 		if idle == 0 { // the connection is new, or another request has just returned it
-			s.uses.noteRoundTrip(time.Since(began) / handshakeRoundTrips)
 			return conn, done, nil
 		}
 		err = conn.Raw(func(raw any) error {
@@ -96,7 +92,6 @@ func (s *session) connect(ctx context.Context) (*sql.Conn, func(), error) {
 			return conn, done, nil
 		}
 		done()
-		s.inUse.Add(-1)
 		failed = true
 	}
 }

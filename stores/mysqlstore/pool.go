@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/storekit/sqlpool"
 )
 
@@ -19,9 +20,8 @@ const (
 	maxConnections = 16
 	// connectionLifetime applies to an owned pool. It follows DNS changes, and precedes most idle timeouts.
 	connectionLifetime = 3 * time.Minute
-	// drainLimit is how long a request keeps its connection after its caller has given up. It exceeds
-	// the server's waits for locks, which InnoDB ends up to a second late.
-	drainLimit = 3 * time.Second
+	// drainLimit exceeds the server's waits for locks, which InnoDB ends up to a second late.
+	drainLimit = sqlpool.DrainLimit
 	// shortDrainLimit replaces it for one request if the server is silent and no connection is left.
 	shortDrainLimit = 500 * time.Millisecond
 )
@@ -32,16 +32,16 @@ const (
 // reconnected after each timeout would pile up waiting statements until the server had no connection left. A request
 // whose caller has given up therefore keeps its turn and its connection until the server responds.
 type pool struct {
-	db    *sqlpool.Pool
-	owned bool // Opener created db, so its sessions have known settings
+	db     *sqlpool.Pool
+	lender sqlpool.Lender[*sql.Conn] // of the connections of db
+	owned  bool                      // Opener created db, so its sessions have known settings
 	// turns admits requests in order. database/sql picks a waiter at random, so in a burst of renewals
 	// some would wait several times longer than the rest.
 	turns chan struct{}
 
-	sizing   sync.Mutex   // guards changes of the following
-	withheld atomic.Int32 // turns for which the server has recently refused a connection
-	maxIdle  int          // the setting of db, if it is owned
-	refused  time.Time    // when the server last refused a connection
+	sizing  sync.Mutex              // guards maxIdle
+	maxIdle int                     // the setting of db, if it is owned
+	refused atomic.Pointer[refusal] // the latest one, or nil
 
 	closed  context.Context // ends all requests
 	cancel  context.CancelFunc
@@ -49,7 +49,6 @@ type pool struct {
 	running sync.WaitGroup
 
 	uses      lastUses
-	inUse     atomic.Int32              // counts the requests that have a connection
 	responses atomic.Uint64             // counts the requests that succeeded
 	discarded atomic.Pointer[time.Time] // when a timeout last discarded the idle connections
 	blocked   atomic.Pointer[time.Time] // when a statement last failed to get a lock, or was seen waiting for one
@@ -63,6 +62,7 @@ func newPool(db *sql.DB, owned bool, limit int) *pool {
 	}
 	p := &pool{db: sqlpool.New(db, extra), owned: owned, turns: make(chan struct{}, limit), maxIdle: limit}
 	p.closed, p.cancel = context.WithCancel(context.Background())
+	p.lender = sqlpool.Lender[*sql.Conn]{Take: p.take, Usage: p.db.Usage, DialPatience: sqlpool.DialPatience, Closed: p.closed}
 	return p
 }
 
@@ -80,21 +80,13 @@ func (p *pool) close() error {
 
 // withSession calls f and explains its error. It returns when ctx is done, even if f has not, or a little
 // earlier if the table is blocked. The context of f lasts up to drainLimit longer.
-func (t *table) withSession(ctx context.Context, f func(context.Context, *session) (result, error)) (r result, err error) {
+func (t *table) withSession(ctx context.Context, f func(context.Context, *session) (result, error)) (result, error) {
 	ctx, stop := t.untilBlocked(ctx)
 	defer stop()
-	for withheld := 0; withheld < cap(t.turns); {
-		switch r, err = t.takeTurn(ctx, f); {
-		case errors.Is(err, errTurnWithheld):
-			withheld++
-		case !errors.Is(err, errDialLeft):
-			return r, err
-		}
-	}
-	return r, err
+	return t.takeTurn(ctx, f)
 }
 
-// takeTurn is one attempt of [table.withSession].
+// takeTurn is [table.withSession] without the check for a blocked table.
 func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) (result, error)) (result, error) {
 	select {
 	case t.turns <- struct{}{}:
@@ -117,35 +109,24 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	work, stop := context.WithCancel(context.WithoutCancel(ctx)) // keeps the values for a tracing driver
 	t.running.Go(func() {                                        // exits at most drainLimit after ctx is done, or when the store is closed
 		defer close(done)
-		defer func() { err = t.endTurn(s, err) }()
+		defer func() { <-t.turns }()
 		defer stop()
 		defer context.AfterFunc(t.closed, stop)()
 		r, err = s.run(work, f)
 	})
 	t.closing.Unlock()
 
-	switch s.await(done, responses) {
-	case nil:
-		if dialFailed := !s.connected.Load() && !errors.Is(err, errTurnWithheld); dialFailed {
-			if found := t.awaitIdle(ctx, responses); found {
-				return result{}, errDialLeft
-			}
-			if errors.Is(ctx.Err(), context.Canceled) { // the dial's error would look like an outage
-				err = ctx.Err()
-			}
-		}
-		if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
-			return r, s.outcome(err)
-		}
-	case errDialLeft:
-		time.AfterFunc(drainLimit, stop)
-		return result{}, errDialLeft
-	default:
-		time.AfterFunc(drainLimit, stop)
+	if delay.UntilClosed(ctx, done) != nil && !s.connected.Load() {
+		stop() // it can no longer send anything, and may know why it has no connection
+		<-done
+	}
+	if delay.IsClosed(done) && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
+		return r, s.outcome(err)
 	}
 	if !s.connected.Load() {
 		return result{}, s.outcome(t.explainTimeout(ctx, "connect"))
 	}
+	time.AfterFunc(drainLimit, stop)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && t.responses.Load() == responses && !recent(t.discarded.Load()) {
 		t.discarded.Store(new(time.Now()))
 		t.discardIdle() // the network may have dropped them too
@@ -163,7 +144,6 @@ func (s *session) run(ctx context.Context, f func(context.Context, *session) (re
 	if err != nil {
 		return result{}, s.explain(fmt.Errorf("connect: %w", err))
 	}
-	defer s.inUse.Add(-1)
 	defer done()
 	s.connected.Store(true)
 	rawErr := conn.Raw(func(raw any) error {
@@ -214,4 +194,4 @@ func (p *pool) discardIdle() {
 	}
 }
 
-func recent(at *time.Time) bool { return at != nil && time.Since(*at) < 2*drainLimit }
+func recent(at *time.Time) bool { return at != nil && time.Since(*at) < 6*time.Second }

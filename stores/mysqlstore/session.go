@@ -21,7 +21,6 @@ type session struct {
 	conn connection
 	// caller is the context of the request's caller. The session starts nothing new after it is done.
 	caller    context.Context
-	dialing   atomic.Bool // the request waits for database/sql to supply a connection
 	connected atomic.Bool
 	dirty     bool // a batch failed, so the connection may have the store's settings
 

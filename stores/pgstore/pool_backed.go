@@ -21,21 +21,21 @@ const wrapperKey = sessionKey + ".wrapper"
 
 // conn fails if the *sql.DB draws on a pgx pool. That shows only when a connection is
 // reused, so the first call takes one twice. Otherwise the store could grant a lock and then refuse to renew it.
-func (d sqlDB) conn(ctx context.Context) (conn, error) {
+func (d sqlDB) conn(ctx context.Context) (conn, func(), error) {
 	for confirmed := d.checked.Load(); ; confirmed = true {
 		c, done, err := d.db.Conn(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		err = c.Raw(claimWrapper)
 		if err == nil && confirmed {
 			d.checked.Store(true)
-			return sqlConn{c, d.pgx, done}, nil
+			return sqlConn{c, d.pgx}, done, nil
 		}
 		done()
 		if err != nil {
 			d.checked.Store(false)
-			return nil, err
+			return nil, nil, err
 		}
 	}
 }
