@@ -10,8 +10,13 @@ import (
 // would be too busy to hand over the slots, and the backlog would sustain itself. A Locker that has met other waiters
 // therefore sends its calls straight to a queue, where they stay for as long as the waiters ahead should take.
 
-// backlogMemory spans the pauses between the calls of a process that makes only a few of them.
-const backlogMemory = 5 * time.Second
+const (
+	// backlogMemory spans the pauses between the calls of a process that makes only a few of them.
+	backlogMemory = 5 * time.Second
+	// SlowSearch is the time after which a search assumes that a backlog has slowed the stores. Its call then joins a
+	// queue, which shows whether that is so.
+	SlowSearch = slotWait / 4
+)
 
 // Backlog remembers that a semaphore has had a backlog. The zero value has seen none. It is safe for concurrent use.
 type Backlog struct{ seen atomic.Pointer[time.Time] }
