@@ -176,7 +176,7 @@ func TestRequestsDoNotQueueBehindAHungConnection(t *testing.T) {
 
 	wantError(t, s.Release(ctx, newRequest(newName())), nil, "connect: ")
 	if busy := s.BusyTurns(); busy > 1 {
-		t.Errorf("%d turns are in use or withheld, want only that of the hung request", busy)
+		t.Errorf("%d turns are in use, want only that of the hung request", busy)
 	}
 }
 

@@ -35,6 +35,6 @@
 // An uncontended acquisition, renewal or release takes one round trip. Acquiring a key that another
 // client used last takes two, and a release takes four if the holder has not seen the first waiter.
 //
-// If new connections fail or hang, as after a password rotation, requests share the open ones. If the
-// load exceeds what those can serve, calls time out and leases can be lost.
+// The store opens one connection at a time. If new ones fail or hang, as after a password rotation, requests
+// share the open ones. If the load exceeds what those can serve, calls time out and leases can be lost.
 package mysqlstore

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorum"
-	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/storekit/sqlpool"
 )
 
@@ -22,7 +21,7 @@ const (
 	connectionLifetime = 3 * time.Minute
 	// drainLimit exceeds the server's waits for locks, which InnoDB ends up to a second late.
 	drainLimit = sqlpool.DrainLimit
-	// shortDrainLimit replaces it for one request if the server is silent and no connection is left.
+	// shortDrainLimit replaces drainLimit for one request if the server is silent and no connection is left.
 	shortDrainLimit = 500 * time.Millisecond
 )
 
@@ -116,11 +115,16 @@ func (t *table) takeTurn(ctx context.Context, f func(context.Context, *session) 
 	})
 	t.closing.Unlock()
 
-	if delay.UntilClosed(ctx, done) != nil && !s.connected.Load() {
-		stop() // it can no longer send anything, and may know why it has no connection
-		<-done
+	ended := true
+	select {
+	case <-done:
+	case <-ctx.Done():
+		if ended = !s.connected.Load(); ended { // it can no longer send anything, and may know why it has no connection
+			stop()
+			<-done
+		}
 	}
-	if delay.IsClosed(done) && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
+	if ended && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 		return r, s.outcome(err)
 	}
 	if !s.connected.Load() {
@@ -194,4 +198,4 @@ func (p *pool) discardIdle() {
 	}
 }
 
-func recent(at *time.Time) bool { return at != nil && time.Since(*at) < 6*time.Second }
+func recent(at *time.Time) bool { return at != nil && time.Since(*at) < drainLimit+time.Second }

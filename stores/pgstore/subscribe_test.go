@@ -115,7 +115,7 @@ func TestNoWatchStartsAfterAMoveToAPoolerInTransactionMode(t *testing.T) {
 }
 
 // pgx sends a cancel request and closes the connection if a statement's context is canceled.
-func TestCancellationInterruptsTestStatementsOnlyOnADirectConnection(t *testing.T) {
+func TestCancellationInterruptsOnlyAListenOnADirectConnection(t *testing.T) {
 	t.Parallel()
 	_, schema, _ := fresh(t)
 	direct := shared(t).URL()
@@ -140,7 +140,7 @@ func TestCancellationInterruptsTestStatementsOnlyOnADirectConnection(t *testing.
 				}
 				if strings.Contains(sql, c.statement) {
 					cancel()
-					if interrupted, want := statement.Err() != nil, c.url == direct; interrupted != want {
+					if interrupted, want := statement.Err() != nil, name == "direct LISTEN"; interrupted != want {
 						t.Errorf("%q: interrupted = %v, want %v", sql, interrupted, want)
 					}
 				}
