@@ -12,6 +12,7 @@ type node struct {
 	store   *Store
 	client  redis.UniversalClient
 	batcher batcher
+	records recordBatcher
 
 	lastUsed atomic.Pointer[scriptSet] // the most recently used entry of scripts, usually the only one
 	loading  chan struct{}             // a lock for scripts that callers can stop waiting for
@@ -28,6 +29,7 @@ func (s *Store) newNode(client redis.UniversalClient) *node {
 		},
 		loading: make(chan struct{}, 1), scripts: make(map[setID]*scriptSet),
 	}
+	n.records = recordBatcher{Send: n.sendLane, Lanes: recordLanes, MaxSize: maxPipeline, Size: func(cmds []*redis.Cmd) int { return len(cmds) }}
 	n.batcher.trust.note(nil) // saves the first call a connection test
 	return n
 }
