@@ -145,6 +145,25 @@ func TestRejectedCallDoesNotFailItsBatch(t *testing.T) {
 	})
 }
 
+func TestBatchViolatesNoACLWithoutMSET(t *testing.T) {
+	b := newBatchFixture(t)
+	if err := b.client.Do(t.Context(), "acl", "setuser", "default", "-mset").Err(); err != nil {
+		t.Fatal(err)
+	}
+	b.together(func() { mustAcquire(t, b.store, b.named("a")) }, func() { mustAcquire(t, b.store, b.named("b")) })
+	if violations, err := b.client.ACLLog(t.Context(), 1).Result(); err != nil || len(violations) > 0 {
+		t.Errorf("ACL LOG = %v, %v; want no entry", violations, err)
+	}
+}
+
+func TestBatchMakesTheIdleIndexAHashTable(t *testing.T) {
+	b := newBatchFixture(t)
+	b.together(func() { mustAcquire(t, b.store, b.named("a")) }, func() { mustAcquire(t, b.store, b.named("b")) })
+	if got, err := b.client.ObjectEncoding(t.Context(), "{quorum}:idle").Result(); got != "skiplist" {
+		t.Errorf("OBJECT ENCODING = %q, %v; want skiplist", got, err)
+	}
+}
+
 func (b *batchFixture) config(t *testing.T, name, value string) {
 	t.Helper()
 	if err := b.client.ConfigSet(t.Context(), name, value).Err(); err != nil {

@@ -12,9 +12,11 @@ import (
 
 // secret is a command argument that contains an owner ID. go-redis sends the result of MarshalBinary,
 // and hooks print that of String. The field is a pointer so that boxing the struct does not allocate.
-type secret struct{ text *string }
+type secret struct{ text *[]byte }
 
-func (s secret) MarshalBinary() ([]byte, error) { return []byte(*s.text), nil }
+func newSecret(text string) secret { return secret{new([]byte(text))} }
+
+func (s secret) MarshalBinary() ([]byte, error) { return *s.text, nil }
 
 func (secret) String() string { return "<redacted>" }
 

@@ -80,7 +80,7 @@ func TestHooksSeeNoOwnerID(t *testing.T) {
 			t.Errorf("a hook sees the owner ID in %.300q", line)
 		}
 	}
-	for _, want := range []string{"blpop", "{quorum}:vote:job", " aa "} { // "aa" holds the opcodes of the batch
+	for _, want := range []string{"blpop", "{quorum}:vote:job", " a2 "} { // "a2" opens a batch of two acquisitions
 		if !contains(strings.Join(traced.lines, "\n"), want) {
 			t.Errorf("no traced command contains %q", want)
 		}

@@ -1,9 +1,17 @@
--- Releases an exclusive vote that needs no tombstone. The including script deletes the vote's key.
-repeat
-  local vote, counter = got[k], got[k + 1]
-  if not vote or counter and find(counter, '[WR]', -1) or sub(packed, -2) ~= ' 0' then break end
-  if sub(vote, 1, 2) ~= 'w ' or find(vote, sub(packed, 1, -2), 3, true) ~= 3 then break end -- the owner and attempt
-  local ends = match(vote, '^%d+ (%d+) ', #packed + 2)
-  if not ends or ends ~= unexpired and ends + 0 <= now then break end
-  unexpired, reply = ends, 1
-until true
+-- Releases exclusive votes that need no tombstone. The vote of readers names no owner, so it never matches.
+local attempt = match(terms, '^( %d+ )0')
+local pattern, unexpired = attempt and '^' .. attempt .. '%d+ (%d+) ', nil -- votes of one batch usually end together
+local UPPER_CASE_END = 90
+for j = from, to, 2 do
+  local vote, counter, reply = got[k], got[k + 1], ''
+  repeat
+    local waited = counter and byte(counter, -1) <= UPPER_CASE_END
+    if not pattern or not vote or waited or sub(vote, 3, 34) ~= args[j + 1] then break end
+    local ends = match(vote, pattern, 35)
+    if not ends or ends ~= unexpired and ends + 0 <= now then break end
+    r, unexpired, reply = r + 1, ends, '1'
+    released[r] = keys[k]
+  until true
+  k, n = k + 2, n + 1
+  replies[n] = reply
+end

@@ -26,9 +26,10 @@ local function sweep(most)
   return #due == most and 1 or 0
 end
 
--- touch keeps the keys of a lock for at least KEY_LIFE, given the key of its vote. Each new lock
--- removes up to two idle ones.
+-- idle_from returns the score that keeps the keys of a lock for at least KEY_LIFE.
+local function idle_from() return fmt(INTEGER, floor((now / 1000 + KEY_LIFE) / 1000) + 1) end
+
+-- touch sets that score, given the key of a lock's vote. Each new lock removes up to two idle ones.
 local function touch(vote)
-  local second = fmt('%.0f', floor((now / 1000 + KEY_LIFE) / 1000) + 1)
-  if call('ZADD', tag .. 'idle', 'GT', second, sub(vote, #tag + 5)) == 1 then sweep(2) end
+  if call('ZADD', tag .. 'idle', 'GT', idle_from(), sub(vote, #tag + 5)) == 1 then sweep(2) end
 end
