@@ -16,7 +16,7 @@ func TestOverlappingHandoversStopEmptyingThePoolAfterAReload(t *testing.T) {
 	t.Parallel()
 	c := newContest(t)
 	const poolSize = 5
-	s := c.open("&min_idle_conns=" + strconv.Itoa(poolSize))
+	s := c.open("&pool_size=32&min_idle_conns=" + strconv.Itoa(poolSize))
 	block := func(key string, blocked int) (finish func()) {
 		held, waiter := c.queue(s, key)
 		await(t, "the pool to fill", func() bool { return idleConnections(s) >= poolSize })
