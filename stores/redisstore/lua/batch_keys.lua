@@ -13,8 +13,9 @@ do
       local name = args[j]
       local vote = votes .. name
       if names[vote] then repeated[#repeated + 1] = k end
-      names[vote], keys[k], keys[k + 1], k = name, vote, counters .. name, k + 2
-      if acquires then keys[k], k = tombs .. args[j + 1] .. name, k + 1 end
+      names[vote], keys[k], keys[k + 1] = name, vote, counters .. name
+      if acquires then keys[k + 2] = tombs .. args[j + 1] .. name end
+      k = k + (acquires and 3 or 2)
     end
     at = to + 2
   end
