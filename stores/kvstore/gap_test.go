@@ -141,6 +141,37 @@ func TestReadersInALoopLetADistantReaderRenew(t *testing.T) {
 	})
 }
 
+// The clients of another lock are close to the server, and ask for the next gap as soon as the store allows.
+func TestGapsOfOneLockDoNotStarveAnother(t *testing.T) {
+	soak.Long(t)
+	const ttl = 6 * time.Second
+	for name, use := range map[string]func(*testing.T, kvstore.Driver, *quorum.Locker){
+		"waiter": func(t *testing.T, server kvstore.Driver, distant *quorum.Locker) {
+			defer keepReading(t, server)()
+			check(t, distant.Do(t.Context(), "k", nothing, quorum.Wait(patience)))
+		},
+		"renewal": func(t *testing.T, server kvstore.Driver, distant *quorum.Locker) {
+			lease, err := distant.Acquire(t.Context(), "k", quorum.Shared(), quorum.TTL(ttl))
+			check(t, err)
+			defer keepReading(t, server)()
+			time.Sleep(ttl)
+			check(t, lease.Err())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := initialized(t)
+				near := open(t, "s0", server, kvstore.Config{})
+				defer keepBusy(t, 1, func(ctx context.Context, _ int) error {
+					near.AskForGap(ctx, "other", 4*ms)
+					return sleep(ctx, 10*ms)
+				})()
+				use(t, server, remoteClients(t, server, 1, 30*ms, true)[0])
+			})
+		})
+	}
+}
+
 // longestSection locks a key in a loop for the given time, and returns the longest time that one pass took.
 func longestSection(t *testing.T, l *quorum.Locker, key string, length time.Duration) (longest time.Duration) {
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(20 * ms) {
