@@ -10,10 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
 	"github.com/quorumlock/quorum"
+	"github.com/quorumlock/quorum/internal/engine/delay"
 	"github.com/quorumlock/quorum/internal/test/acceptance"
 	"github.com/quorumlock/quorum/internal/test/testserver"
 	"github.com/quorumlock/quorum/stores/etcdstore"
@@ -71,6 +73,42 @@ func TestAcquireDoesNotWaitForAdvice(t *testing.T) {
 	}))
 	mustAcquire(t, s, newRequest("k", owner()))
 	locked.Store(true)
+}
+
+// A renewal that is rejected for its auth token has no effect, so it is retried immediately.
+func TestRenewalRetriesRejectedAuthToken(t *testing.T) {
+	node, _, _ := fresh(t)
+	var rejected atomic.Int32
+	s := store(t, around(t, node, "LeaseKeepAlive", func(context.Context) error {
+		if rejected.Add(1)%2 == 1 {
+			return rpctypes.ErrGRPCInvalidAuthToken
+		}
+		return nil
+	}))
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	mustExtend(t, s, r)
+}
+
+// The etcd client logs a warning for every canceled call, by default to the program's standard error.
+func TestConflictCancelsNoRenewal(t *testing.T) {
+	node, _, _ := fresh(t)
+	var slow atomic.Bool
+	s := store(t, around(t, node, "LeaseKeepAlive", func(ctx context.Context) error {
+		if slow.Swap(false) && !delay.Sleep(ctx, 200*time.Millisecond) {
+			t.Error("the renewal was canceled")
+		}
+		return nil
+	}))
+	r := newRequest("k", owner())
+	mustAcquire(t, s, r)
+	if err := s.Release(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	mustAcquire(t, store(t, client(t, node)), newRequest("k", owner()))
+	slow.Store(true)
+	_, err := s.Acquire(t.Context(), newRequest("k", owner()))
+	acceptance.WantOutcome(t, err, quorum.OutcomeContended)
 }
 
 // Each TTL request blocks until all the others have been sent.
