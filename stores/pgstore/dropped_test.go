@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,28 +36,52 @@ func (c *droppableConn) ResetSession(ctx context.Context) error {
 	return driver.ErrBadConn
 }
 
-func TestCallFindsTheWorkingConnectionAmongDroppedOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		db := sql.OpenDB(droppingGateway{})
-		defer db.Close()
-		db.SetMaxIdleConns(3)
-		s, err := pgstore.NewDB("a", db)
-		if err != nil {
+// storeBehindGateway returns a store with n idle connections. The pool hands out the last one first.
+func storeBehindGateway(t *testing.T, n int, dropped func(i int) bool) *pgstore.Store {
+	db := sql.OpenDB(droppingGateway{})
+	t.Cleanup(func() {
+		time.Sleep(time.Minute) // until the pings have timed out
+		_ = db.Close()
+	})
+	db.SetMaxIdleConns(n)
+	s, err := pgstore.NewDB("a", db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conns := make([]*sql.Conn, n)
+	for i := range conns {
+		if conns[i], err = db.Conn(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		defer time.Sleep(time.Minute) // until the pings have timed out
-		var conns [3]*sql.Conn
-		for i := range conns {
-			if conns[i], err = db.Conn(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for i, c := range conns { // the pool hands out the last one first
-			_ = c.Raw(func(raw any) error { raw.(*droppableConn).dropped = i > 0; return nil })
-			_ = c.Close()
-		}
-		if err := s.HoldConnection(t.Context(), 0); err != nil {
+	}
+	for i, c := range conns {
+		_ = c.Raw(func(raw any) error { raw.(*droppableConn).dropped = dropped(i); return nil })
+		_ = c.Close()
+	}
+	return s
+}
+
+func TestCallFindsTheWorkingConnectionAmongDroppedOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if err := storeBehindGateway(t, 3, func(i int) bool { return i > 0 }).HoldConnection(t.Context(), 0); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// A light load keeps one connection in use, and the gateway drops the others.
+func TestDroppedConnectionsDelayABurstOnlyOnce(t *testing.T) {
+	const n = 12
+	synctest.Test(t, func(t *testing.T) {
+		s := storeBehindGateway(t, n, func(i int) bool { return i < n-1 })
+		var calls sync.WaitGroup
+		for i := range n {
+			calls.Go(func() {
+				if err := s.HoldConnection(t.Context(), 2*time.Millisecond); err != nil {
+					t.Errorf("call %d: %v", i, err)
+				}
+			})
+		}
+		calls.Wait()
 	})
 }
