@@ -24,6 +24,10 @@ type Backlog struct{ seen atomic.Pointer[time.Time] }
 // Record notes a sign of a backlog: waiters ahead of a call, or the end of an outage.
 func (b *Backlog) Record() { b.seen.Store(new(time.Now())) }
 
+// Clear notes that a call has found a free slot. Without it, the calls that skip their search would keep meeting in the
+// queue of a slot that stays held, and take each other for a backlog.
+func (b *Backlog) Clear() { b.seen.Store(nil) }
+
 // IsLikely reports whether there has been such a sign recently.
 func (b *Backlog) IsLikely() bool {
 	seen := b.seen.Load()
