@@ -145,6 +145,21 @@ func TestRejectedCallDoesNotFailItsBatch(t *testing.T) {
 	})
 }
 
+// The votes are written before the index fails, so their owners must know to release them.
+func TestBatchThatFailsAfterItsWritesHasAnUnknownOutcome(t *testing.T) {
+	b := newBatchFixture(t)
+	if err := b.client.Set(t.Context(), "{quorum}:idle", "no sorted set", 0).Err(); err != nil {
+		t.Fatal(err)
+	}
+	var first, second error
+	b.together(
+		func() { _, first = b.store.Acquire(t.Context(), b.named("a")) },
+		func() { _, second = b.store.Acquire(t.Context(), b.named("b")) },
+	)
+	wantOutcome(t, first, quorum.OutcomeUnknown)
+	wantOutcome(t, second, quorum.OutcomeUnknown)
+}
+
 func TestBatchViolatesNoACLWithoutMSET(t *testing.T) {
 	b := newBatchFixture(t)
 	if err := b.client.Do(t.Context(), "acl", "setuser", "default", "-mset").Err(); err != nil {
