@@ -42,33 +42,47 @@ func TestConcurrentJobsAndListsShareFourConnections(t *testing.T) {
 
 func TestRenewalDoesNotWaitForValueRequests(t *testing.T) {
 	t.Parallel()
+	wantRenewalToOvertake(t, func(s *redisstore.Store, r quorum.Request) {
+		r.Keep = time.Hour
+		want := "value of " + r.Key
+		if got, _, err := s.SwapValue(t.Context(), r, "", want); got != want || err != nil {
+			t.Errorf("SwapValue = %q, %v; want %q", got, err, want)
+		}
+	})
+}
+
+func TestRenewalDoesNotWaitForListings(t *testing.T) {
+	t.Parallel()
+	wantRenewalToOvertake(t, func(s *redisstore.Store, r quorum.Request) {
+		if page, err := s.List(t.Context(), r, ""); len(page.Names) != 1 || err != nil {
+			t.Errorf("List = %v, %v; want the held lock", page, err)
+		}
+	})
+}
+
+// wantRenewalToOvertake checks that concurrent calls of send take two connections, and that a renewal gets another.
+func wantRenewalToOvertake(t *testing.T, send func(*redisstore.Store, quorum.Request)) {
 	p := testserver.NewProxy(t, testserver.Redis(t).Addr)
 	s := fromDSN(t, "redis://"+p.Addr+"?pool_timeout=1h"+patient)
-	declareNew(t, s)
 	held := request("held", owner())
-	held.Limit = time.Minute
+	held.TTL, held.MaxTTL, held.Limit = time.Hour, time.Hour, time.Minute
+	declareNewFor(t, s, held)
 	mustAcquire(t, s, held)
 	reserve(t, s, redisstore.MaxWorkers+redisstore.RecordLanes)()
 	p.Hold(true, false)
 	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer p.Resume()
 	for i := range 30 {
-		calls.Go(func() {
-			r, want := held, fmt.Sprint("value ", i)
-			r.Key, r.Keep = fmt.Sprint("key ", i), time.Hour
-			if got, _, err := s.SwapValue(t.Context(), r, "", want); got != want || err != nil {
-				t.Errorf("SwapValue = %q, %v; want %q", got, err, want)
-			}
-		})
+		r := held
+		r.Key = fmt.Sprint("key ", i)
+		calls.Go(func() { send(s, r) })
 	}
-	await(t, "the value requests to be sent", func() bool { return p.HeldRequests() >= redisstore.RecordLanes })
+	await(t, "the other requests to be sent", func() bool { return p.HeldRequests() >= 2 })
 	calls.Go(func() {
 		if _, err := s.Extend(t.Context(), held); err != nil {
 			t.Error(err)
 		}
 	})
-	await(t, "only the renewal to join them", func() bool {
-		return redisstore.BusyWorkers(s) == 1 && p.HeldRequests() == redisstore.RecordLanes+1
-	})
-	p.Resume()
-	calls.Wait()
+	await(t, "only the renewal to join them", func() bool { return redisstore.BusyWorkers(s) == 1 && p.HeldRequests() == 3 })
 }
