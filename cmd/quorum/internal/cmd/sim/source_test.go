@@ -25,7 +25,7 @@ func TestSimFlagsOverrideRandomParameters(t *testing.T) {
 		}
 	}
 	want := "quorum sim --seed 5 --stores 4 --strategy unanimous --ttl 3s --order first-then-rest --drift 2% --clients 3 --duration 9s --trace"
-	if got := replayCommand(w, 5); got != want {
+	if got := replayCommand(&w, 5); got != want {
 		t.Errorf("replay command:\n%s\nwant:\n%s", got, want)
 	}
 }
