@@ -63,7 +63,7 @@ func TestSimReportsViolations(t *testing.T) {
 func TestReplayCommandQuotesThePath(t *testing.T) {
 	t.Parallel()
 	w := fileSource{path: "my files/a.yaml"}
-	if got, want := replayCommand(w, 5), "quorum sim --file 'my files/a.yaml' --seed 5 --trace"; got != want {
+	if got, want := replayCommand(&w, 5), "quorum sim --file 'my files/a.yaml' --seed 5 --trace"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
