@@ -32,7 +32,7 @@ type Verdict struct {
 	LateBy time.Duration
 
 	Gaps     []Gap // if there are any, the absence of findings proves nothing
-	Holdings int
+	Leases   int
 	Names    int
 	From, To time.Time // times of the first and last lines about a held lock
 }
@@ -79,7 +79,7 @@ func (l *Logs) Judge(skew time.Duration) *Verdict {
 			return cmp.Or(cmp.Compare(a.from.at, b.from.at), cmp.Compare(a.from.token, b.from.token),
 				cmp.Compare(a.from.File, b.from.File), cmp.Compare(a.from.Line, b.from.Line))
 		})
-		v.Holdings += len(all)
+		v.Leases += len(all)
 		v.checkLock(all, skew)
 	}
 	return v

@@ -111,7 +111,7 @@ func TestJudgeClassifiesOverlaps(t *testing.T) {
 			slices.Sort(checks)
 			want := strings.Fields(c.certain)
 			slices.Sort(want)
-			if !slices.Equal(checks, want) || len(v.Unclear) != c.unclear || v.Close != c.close || len(v.Gaps) != c.gaps || v.Holdings != c.leases {
+			if !slices.Equal(checks, want) || len(v.Unclear) != c.unclear || v.Close != c.close || len(v.Gaps) != c.gaps || v.Leases != c.leases {
 				t.Errorf("unexpected verdict: %+v", v)
 			}
 		})
@@ -225,8 +225,8 @@ func TestCorrectLogsHaveNoFindings(t *testing.T) {
 	if len(v.Findings)+len(v.Unclear)+len(v.Gaps)+v.Close != 0 {
 		t.Errorf("unexpected verdict: %+v", v)
 	}
-	if v.Names != 2 || v.Holdings != 23 {
-		t.Errorf("got %d leases on %d keys, want 23 on 2", v.Holdings, v.Names)
+	if v.Names != 2 || v.Leases != 23 {
+		t.Errorf("got %d leases on %d keys, want 23 on 2", v.Leases, v.Names)
 	}
 }
 

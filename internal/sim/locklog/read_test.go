@@ -77,7 +77,7 @@ func FuzzRead(f *testing.F) {
 		for _, finding := range v.Findings {
 			_ = finding.String()
 		}
-		if err := logs.Page(io.Discard, v); err != nil && v.Holdings > 0 {
+		if err := logs.Page(io.Discard, v); err != nil && v.Leases > 0 {
 			t.Error(err)
 		}
 	})

@@ -60,7 +60,7 @@ Exit codes:
 				}
 			}
 			verdict := logs.Judge(skew)
-			if out != "" && verdict.Holdings > 0 {
+			if out != "" && verdict.Leases > 0 {
 				var page bytes.Buffer
 				if err := logs.Page(&page, verdict); err != nil {
 					return err
@@ -93,7 +93,7 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 	for _, gap := range v.Gaps {
 		layout.Message(stderr, "%v", gap)
 	}
-	if v.Holdings == 0 {
+	if v.Leases == 0 {
 		layout.Message(stderr, "inconclusive: no lock acquisitions were read; quorum.Log records them at debug level")
 		return exit.Silent(exit.Outage)
 	}
@@ -116,7 +116,7 @@ func printVerdict(v *locklog.Verdict, skew time.Duration, stdout, stderr io.Writ
 	case len(v.Gaps) > 0:
 		result = "inconclusive, because the logs are incomplete"
 	}
-	err := layout.PrintLines(stdout, fmt.Sprintf("%s on %s from %s to %s UTC: %s", count(v.Holdings, "lease"), count(v.Names, "lock"),
+	err := layout.PrintLines(stdout, fmt.Sprintf("%s on %s from %s to %s UTC: %s", count(v.Leases, "lease"), count(v.Names, "lock"),
 		v.From.UTC().Format(time.DateTime), v.To.UTC().Format(time.DateTime), result))
 	switch {
 	case len(v.Findings) > 0:
