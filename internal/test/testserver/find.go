@@ -13,7 +13,7 @@ import (
 const (
 	EtcdVersion       = "3.7.5"
 	ConsulVersion     = "1.13.9" // the last version whose modules are all open source
-	KubernetesVersion = "1.37.3"
+	KubernetesVersion = "1.38.0"
 )
 
 // Require marks the test as an [Integration] test and returns the path of an external program,
