@@ -6,17 +6,17 @@ require (
 	github.com/creack/pty v1.1.25
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/hashicorp/consul/api v1.35.0
-	github.com/quorumlock/quorum v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/config v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/consulstore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/dynamostore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/etcdstore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/kubestore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/mongostore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/mysqlstore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/pgstore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20270110073839-df44e23bcc3c
-	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20270110073839-df44e23bcc3c
+	github.com/quorumlock/quorum v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/config v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/consulstore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/dynamostore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/etcdstore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/kubestore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/mongostore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/mysqlstore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/pgstore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/redisstore v0.0.0-20270110095105-29ee6ee8b3a6
+	github.com/quorumlock/quorum/stores/sqlitestore v0.0.0-20270110095105-29ee6ee8b3a6
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3

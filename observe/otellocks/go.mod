@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/observe/otellocks
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270110073839-df44e23bcc3c
+	github.com/quorumlock/quorum v0.0.0-20270110095105-29ee6ee8b3a6
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

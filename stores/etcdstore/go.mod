@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/etcdstore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270110073839-df44e23bcc3c
+	github.com/quorumlock/quorum v0.0.0-20270110095105-29ee6ee8b3a6
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/client/v3 v3.7.5
 	go.uber.org/zap v1.28.0

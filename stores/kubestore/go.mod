@@ -3,7 +3,7 @@ module github.com/quorumlock/quorum/stores/kubestore
 go 1.27.0
 
 require (
-	github.com/quorumlock/quorum v0.0.0-20270110073839-df44e23bcc3c
+	github.com/quorumlock/quorum v0.0.0-20270110095105-29ee6ee8b3a6
 	k8s.io/api v0.38.0
 	k8s.io/apimachinery v0.38.0
 	k8s.io/client-go v0.38.0

@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/quorumlock/quorum v0.0.0-20270110073839-df44e23bcc3c
+	github.com/quorumlock/quorum v0.0.0-20270110095105-29ee6ee8b3a6
 	golang.org/x/sync v0.25.0
 )
 
