@@ -12,22 +12,6 @@ import (
 	"github.com/quorumlock/quorum"
 )
 
-// SetUp creates the schemas of SQL stores, as quorum doctor does, and leaves them in quarantine. It ignores
-// stores without a Setup method.
-func SetUp(t testing.TB, stores ...quorum.Store) {
-	t.Helper()
-	for _, s := range stores {
-		store, ok := quorum.As[interface{ Setup(context.Context) error }](s)
-		if !ok {
-			continue
-		}
-		var err error
-		if !eventually(awaitLimit, func() bool { err = store.Setup(t.Context()); return err == nil }) { // connections to a new server may fail
-			t.Fatalf("set up store %s: %v", s.Name(), err)
-		}
-	}
-}
-
 // MissingSchema tests that only Init and Setup create the schema of a SQL store.
 type MissingSchema struct {
 	Store  quorum.Store // has no schema yet
