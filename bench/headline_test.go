@@ -26,11 +26,11 @@ type headlineLine struct {
 
 func (h headline) lines() []headlineLine {
 	return []headlineLine{
-		{"3 Redis, 128 goroutines (locks/s)", h.threeServers, "rate", whole},
+		{"3 Redis, 128 goroutines, new keys (locks/s)", h.threeServers, "rate", whole},
 		{"3 Redis, 2 ms round trip: lock and release (ms)", h.latency, "cycle", millis},
 		{"3 Redis, 64 clients on one key (locks/s)", h.contention, "rate", whole},
 		{"3 Redis, 64 clients on one key: longest wait (ms)", h.contention, "longest", millis},
-		{"3 Redis, 8 clients: handover (round trips)", h.handover, "handover trips", twoDecimals},
+		{"3 Redis, holds of 1 ms: handover (round trips)", h.handover, "handover trips", twoDecimals},
 		{"3 Redis: pause if one restarts (s)", h.restartOfThree, "pause", seconds},
 		{"1 Redis, 1 goroutine (locks/s)", h.oneGoroutine, "rate", whole},
 		{"1 Redis, 128 goroutines (locks/s)", h.oneServer, "rate", whole},
@@ -52,7 +52,7 @@ func (h headline) String() string {
 	for _, l := range h.lines() {
 		out.add(append([]string{l.workload}, l.cells(libraries)...)...)
 	}
-	return out.String() + "\nThe best figure of each row is bold.\n" + machine()
+	return out.String() + "\nBold marks the best median, even within the noise.\n" + machine()
 }
 
 // cells returns the figure of each library, with the best ones in bold.

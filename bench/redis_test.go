@@ -22,7 +22,6 @@ func redisComparison(b *testing.B, r *report) {
 	b.Run("failure", func(b *testing.B) {
 		r.show("failure", serverFailure(b, planned(1, time.Second), headlineRows).figures("Library", failureColumns))
 	})
-	r.plotted = h.threeServers
 }
 
 // redisLatency returns the measurement with three servers.
@@ -60,8 +59,8 @@ func redisThroughput(b *testing.B, r *report) {
 	r.headline.oneGoroutine = measure("1, one goroutine", 1, oneClient, redislockRow, rueidislockRow)
 	measure("1, eight goroutines", 1, fewGoroutines, redislockRow, rueidislockRow)
 	r.headline.oneServer = measure("1", 1, manyGoroutines, redislockRow, rueidislockRow)
-	r.headline.threeServers = measure("3", 3, manyGoroutines, redsyncTuned)
-	measure("3, new keys", 3, manyOnNewKeys)
+	r.plotted = measure("3", 3, manyGoroutines, redsyncTuned)
+	r.headline.threeServers = measure("3, new keys", 3, manyOnNewKeys) // repeated keys would favor quorum
 	measure("5", 5, manyGoroutines)
 	r.show("throughput", out)
 }
