@@ -41,8 +41,11 @@ func TestOperatorCanReadAPartitionGroup(t *testing.T) {
 		}, quorum.Label("worker-1"))
 	})
 	const key = "orders#members"
-	eventually(t, time.Minute, "two owned partitions", func() bool {
-		return strings.Contains(run(t, set, "status", key).stdout.String(), "partitions: 2 with an owner, 1 without")
+	// The member briefly keeps its previous lease, and a key with two readers is listed without a label.
+	eventually(t, time.Minute, "two owned partitions and one lease of the member", func() bool {
+		status := run(t, set, "status", key).stdout.String()
+		settled := strings.Contains(status, "member with 2 partitions") && !strings.Contains(status, " readers")
+		return settled && strings.Contains(status, "partitions: 2 with an owner, 1 without")
 	})
 	expectOutput(t, set, []string{"status", key}, `^\S+ pid \d+ +2 +active$`)
 
